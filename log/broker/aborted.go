@@ -15,15 +15,17 @@ import (
 // of files next to the segments. This file merges both sources for readers, and has the flusher's side of the move. repair.go rebuilds a
 // damaged aborted index, and forget.go decides when transactions leave the list.
 
-// maxAbortedPerQuery is about how many aborted transactions are listed at once.
+// maxAbortedPerQuery is the approximate limit on the aborted transactions that one call of Broker.Aborted returns.
 const maxAbortedPerQuery = 2048
 
-// Aborted: see log.Log.
+// Aborted implements log.Log. It lists the aborted transactions with records in the offsets [from, upTo). upTo is less than to if there are too
+// many for one call.
 func (b *Broker) Aborted(p log.Partition, from, to int64) (txns []log.AbortedTxn, upTo int64, err error) {
 	return b.abortedIn(p, from, to, maxAbortedPerQuery)
 }
 
-// abortedIn lists about room aborted transactions with records in [from, to): first from the aborted index, then from the state.
+// abortedIn lists the aborted transactions with records in the offsets [from, upTo): first those in the index on disk, then the recent ones in
+// memory. upTo is less than to if the list has reached the approximate limit given by the parameter room.
 func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	for {
 		repairs := d.repairs.Load()
@@ -31,10 +33,12 @@ func (d *durable) abortedIn(p log.Partition, from, to int64, room int) (txns []l
 		if d.repairs.Load() == repairs {
 			return txns, upTo, err
 		}
-		// A repair ran meanwhile. The query may have read the state before the repair filled it, and the files after they were discarded.
+		// A damaged index of aborted transactions was rebuilt during the query, so the query is repeated. It may have read the list in memory
+		// before the rebuild filled that list, and the index files after they were discarded.
 	}
 }
 
+// queryAborted is one attempt of abortedIn. Its result may be incomplete if the partition's index of aborted transactions is rebuilt meanwhile.
 func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	d.mu.RLock()
 	ps := d.mu.state.partitions[p]
@@ -42,7 +46,7 @@ func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns 
 		d.mu.RUnlock()
 		return nil, to, nil
 	}
-	// The state is read first, because a transaction that leaves it meanwhile is already in the aborted index.
+	// The list in memory is read before the index on disk. A transaction that the flusher moves from memory to disk meanwhile is then not missed.
 	recent, q := ps.aborted, aborted.NewQuery(max(from, ps.abortedFloor), to, room)
 	var store *segment.Store
 	if v := d.mu.partitions[p]; v != nil && !ps.allAborted {
@@ -50,13 +54,14 @@ func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns 
 	}
 	d.mu.RUnlock()
 	if store != nil {
-		before := int64(math.MaxInt64) // The aborted index is read only up to the first transaction in recent, so that none comes twice.
+		// The index on disk is read only up to the first transaction that is in memory, so that no transaction is listed twice.
+		before := int64(math.MaxInt64)
 		if len(recent) > 0 {
 			before = recent[0].Last
 		}
 		if err := store.Aborted().Collect(q, before); err != nil {
 			if d.store(p) == nil {
-				return nil, to, nil // dropped meanwhile
+				return nil, to, nil // The partition was dropped during the query.
 			}
 			return nil, from, err
 		}
@@ -70,8 +75,8 @@ func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns 
 	return txns, upTo, nil
 }
 
-// hasAborted reports whether a producer's record belongs to an aborted transaction. It repairs a damaged aborted index, which takes as long
-// as reading the partition, so a caller that holds a lock must use entryAborted.
+// hasAborted reports whether a producer's record belongs to an aborted transaction. If the index of aborted transactions is damaged, it rebuilds
+// that index, which takes as long as reading the partition. A caller that holds a lock must therefore use entryAborted, which never rebuilds.
 func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, error) {
 	if producer < 0 {
 		return false, nil
@@ -80,8 +85,8 @@ func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, erro
 	return slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == producer }), err
 }
 
-// abortedFloor returns the offset below which a partition's aborted transactions have been dropped from its list since the last start, because
-// their records are gone.
+// abortedFloor returns the offset below which a partition no longer lists aborted transactions, because their records are gone. It reflects only
+// the removals since the log was opened.
 func (d *durable) abortedFloor(p log.Partition) int64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -91,8 +96,8 @@ func (d *durable) abortedFloor(p log.Partition) int64 {
 	return 0
 }
 
-// flushAborted moves the aborted transactions whose markers are in segments from the state to the aborted index. After a repair, the state
-// holds all of them (allAborted), and they go into new files.
+// flushAborted moves aborted transactions from memory to the partition's index on disk, once their abort markers are in segments. If that index was
+// damaged and has been rebuilt in memory (partitionState.allAborted), the transactions go into new index files.
 func (f *flusher) flushAborted(p log.Partition, store *segment.Store) error {
 	end := store.End()
 	var txns []aborted.Txn
@@ -114,13 +119,14 @@ func (f *flusher) flushAborted(p log.Partition, store *segment.Store) error {
 	if n > 0 {
 		f.durable.dropAborted(p, txns[n-1].Last, rebuilt)
 	} else if rebuilt && err == nil {
-		f.durable.dropAborted(p, -1, rebuilt) // This drops nothing, and only clears allAborted.
+		f.durable.dropAborted(p, -1, rebuilt) // With the offset -1, dropAborted removes no transaction, and only clears the flag allAborted.
 	}
 	return err
 }
 
-// dropAborted removes from the state the aborted transactions that ended at or below an offset, because the aborted index now has them.
-// rebuilt is the value of allAborted that the caller saw. If a repair has set it since, the files are damaged and the state keeps its list.
+// dropAborted removes from memory the aborted transactions that ended at or below an offset, because the index on disk has received them. rebuilt
+// is the value of partitionState.allAborted that the caller saw. If a repair has set that flag since, the index files are damaged, and the
+// transactions stay in memory.
 func (d *durable) dropAborted(p log.Partition, through int64, rebuilt bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,7 +136,7 @@ func (d *durable) dropAborted(p log.Partition, through int64, rebuilt bool) {
 	}
 }
 
-// touchAborted makes the next flush visit every partition that has aborted transactions in the state.
+// touchAborted makes the next flush visit every partition that has aborted transactions in memory, so that they move to the index on disk.
 func (f *flusher) touchAborted() {
 	for p, ps := range f.durable.mu.state.partitions {
 		if store := f.stores[p]; store != nil && len(ps.aborted) > 0 {
@@ -139,8 +145,8 @@ func (f *flusher) touchAborted() {
 	}
 }
 
-// forgetAborted removes from the aborted indexes the transactions that are no longer listed because their records are gone. If the process
-// ends before the snapshot, they are dropped again after the restart.
+// forgetAborted removes from the on-disk indexes of aborted transactions those transactions whose records are gone. The removal becomes durable
+// with the next snapshot. If the process ends before then, the removal is repeated after the restart.
 func (f *flusher) forgetAborted() error {
 	for p, store := range f.stores {
 		if f.durable.allAborted(p) {

@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// encoder appends the fields of a snapshot.
+// encoder appends values to a byte slice, with integers as varints. Snapshots of the log's state and the state changes in the journal use it.
 type encoder struct{ p []byte }
 
 func (e *encoder) int(v int64)     { e.p = binary.AppendVarint(e.p, v) }

@@ -13,13 +13,13 @@ import (
 // of the log's state, such as a new start offset. An append that is larger than an entry is cut into pieces, one per entry. The decoder
 // hides those pieces until it has the last one, so the append stays atomic across a crash or a change of leader.
 
-// A journal entry's payload is a version byte and items. docs/internals/format/journal.md draws them.
+// bodyVersion is the first byte of a journal entry's payload, and the items follow it. docs/internals/format/journal.md specifies the format.
 const bodyVersion = 1
 
-// Kinds of items.
+// Each item in the payload of a journal entry begins with one of these bytes.
 const (
 	kindAppend      = 1 // a whole append
-	kindFirstPart   = 2 // the pieces of an append that is larger than an entry
+	kindFirstPart   = 2 // the first piece of an append that spans several entries; the next two kinds are its middle and last pieces
 	kindPart        = 3
 	kindLastPart    = 4
 	kindProducerIDs = 5
@@ -33,6 +33,7 @@ const (
 	eventFields  = 1 + 1 + 4             // kindEvent, eventKind, length
 )
 
+// encodedSize returns the number of bytes that encodeItem appends for an item.
 func encodedSize(it *item) int {
 	if !it.isAppend() {
 		return len(it.encoded)
@@ -40,6 +41,7 @@ func encodedSize(it *item) int {
 	return len(it.encoded) + appendFields + len(it.entry.Batches)*batchFields + int(it.size)
 }
 
+// encodeItem appends an item to a journal payload: first its state changes (events), and then its append, if it has one.
 func encodeItem(p []byte, it *item) []byte {
 	p = append(p, it.encoded...)
 	if !it.isAppend() {
@@ -152,11 +154,12 @@ func DecodeBatches(p []byte) (batches []log.PartitionBatch, rest []byte, err err
 	return batches, p, nil
 }
 
-// maxBatchBytes is the largest record batch that fits an entry.
+// maxBatchBytes returns the size of the largest record batch that fits a journal entry whose payload has at most maxPayload bytes.
 func maxBatchBytes(maxPayload int) int { return maxPayload - 1 - appendFields - batchFields }
 
-// splitAppend cuts an append that is larger than an entry into groups of batches that each fit one entry. It cuts only between record batches. It
-// also replaces the append's own list of batches by the pieces, so that readers see the same list before and after a restart.
+// splitAppend divides an append that is too large for one journal entry into groups of batches that each fit an entry. It cuts only between Kafka
+// record batches, into pieces no larger than the parameter room. It also replaces the append's own list of batches by those pieces, so that readers
+// see the same list before and after a restart.
 func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 	var all []log.PartitionBatch
 	var parts []batchInfo
@@ -184,7 +187,7 @@ func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 		parts = append(parts, piece)
 	}
 	it.entry.Batches, it.parts = all, parts
-	// Every piece now fits an entry. Neighbors share an entry as far as they fit.
+	// Every piece fits a journal entry by itself. Consecutive pieces are grouped into one entry as far as they fit.
 	var groups [][]log.PartitionBatch
 	size, begin := 0, 0
 	for i := range all {
@@ -198,19 +201,21 @@ func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 	return append(groups, all[begin:]), nil
 }
 
-// entryDecoder turns journal entries into items, for recovery, followers and Check.
+// entryDecoder turns journal entries back into appends and state changes, for recovery, followers and Check. It keeps the pieces of an append that
+// spans several entries until the last piece arrives.
 type entryDecoder struct {
 	term    uint64
 	partial partialAppend
 }
 
-// decode visits the events of an entry, one in each item, and the appends that it completes. Batches may alias the payload.
+// decode calls visit for each state change (event) in a journal entry, and for each append that the entry completes. Each is passed as an item of
+// its own. The batches may alias the payload.
 func (d *entryDecoder) decode(term, index uint64, payload []byte, visit func(*item) error) error {
-	if term != d.term { // a new leader came between the pieces of an append
+	if term != d.term { // A new leader never continues an append that the old leader left incomplete, so the collected pieces are discarded.
 		*d = entryDecoder{term: term}
 	}
 	if len(payload) == 0 {
-		return nil // an entry that Raft wrote for itself
+		return nil // Raft writes empty entries for its own use.
 	}
 	err := decodeBody(payload, func(kind byte, e log.Entry, ev event) error {
 		if ev != nil {
@@ -239,8 +244,8 @@ type partialAppend struct {
 	begun bool
 }
 
-// add takes one item of the journal, and returns the append and true if the item completes one. After a crash between two entries an append
-// stays incomplete, and the next append discards its pieces.
+// add takes a whole append, or one piece of an append that spans several journal entries. It returns the append and true once that is complete. An
+// append stays incomplete after a crash between two of its entries, and the next append then discards its pieces.
 func (c *partialAppend) add(kind byte, e log.Entry) (log.Entry, bool) {
 	if kind == kindAppend {
 		*c = partialAppend{}
@@ -262,8 +267,9 @@ func (c *partialAppend) add(kind byte, e log.Entry) (log.Entry, bool) {
 	return e, true
 }
 
-// countFittingItems returns how many of the items fit one entry of at most most bytes, and the size of its payload. It returns 0 when the first item is
-// an append that is larger than an entry. Events are never cut, so an item with many events may exceed the limit.
+// countFittingItems returns how many leading items fit one journal entry, and the size of that entry's payload. The parameter most limits the
+// payload, in bytes. n is 0 if the first item is an append that exceeds the limit by itself. A first item without an append cannot be split, so it
+// is counted even if it exceeds the limit.
 func countFittingItems(items []*item, most int) (n, size int) {
 	size = 1
 	if items[0].isAppend() && size+encodedSize(items[0]) > most {
@@ -285,7 +291,7 @@ func encodeLarge(it *item, most int, begin func() []byte, write func([]byte) err
 	if err != nil {
 		return err
 	}
-	groups = append(groups, nil) // the last piece has no batches, so that the append's events fit
+	groups = append(groups, nil) // An extra last piece without batches leaves room for the state changes that take effect with the append.
 	for i, batches := range groups {
 		p, kind := begin(), byte(kindPart)
 		switch i {

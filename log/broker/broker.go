@@ -17,22 +17,22 @@ import (
 	"github.com/miracledb/miracledb/log/journal"
 )
 
-// Broker is the embedded log. Open recovers it, Run makes appends durable until its context ends, and Close releases the files. Appends that
-// are submitted before Run wait for it.
+// Broker is the built-in implementation of log.Log. Open recovers it, Run makes appends durable until its context ends, and Close releases the
+// files. Appends that are submitted before Run wait for it.
 //
-// In a cluster, writes go through a handle that is valid for one Raft term (log.Role). A handle is a Broker with the same shared state and
-// that term's leadership.
+// In a cluster, writes go through a handle that is valid for one Raft term (log.Role). A handle is another Broker, with the same brokerCore and
+// with the leadership of that term.
 type Broker struct {
 	*brokerCore
 	leadership *leadership
 }
 
-// brokerCore is what a log and its handles have in common.
+// brokerCore is the state that all Brokers of one log share. A cluster's leader has an additional Broker for each Raft term in which it leads.
 type brokerCore struct {
 	opts                Options
 	dirs                directories
 	lock                io.Closer
-	journal             *journal.Journal // of a single node
+	journal             *journal.Journal // the write-ahead log of a single node; nil in a cluster, where Raft owns it
 	member              *member          // nil on a single node
 	commits             *commits.Index   // where the batches of each append are in the segments
 	sequencer           *sequencer
@@ -47,21 +47,21 @@ type brokerCore struct {
 	keys                *keyIndex
 	space               diskMonitor
 	clock               *watchedClock // nil without Options.WatchClock
-	decoder             entryDecoder  // used by recovery, and then by a follower
-	replayed            int64         // bytes that recovery has not flushed
+	decoder             entryDecoder  // decodes journal entries at recovery, and then on a follower
+	replayed            int64         // bytes that recovery has replayed since its last flush to segments
 	running             atomic.Bool
-	checkpointRequested atomic.Bool   // set from the request for a checkpoint until its state is frozen
+	checkpointRequested atomic.Bool   // set from the request for a checkpoint until the state is copied for it
 	ended               chan struct{} // closed when Run returns
-	checkpointRequests  chan struct{} // capacity 1: asks writeOutLoop to prepare that checkpoint
-	checkpointPrepared  atomic.Bool   // the checkpoint is prepared, and the committer may freeze the state for it
+	checkpointRequests  chan struct{} // capacity 1: asks writeOutLoop to write back segments for a checkpoint
+	checkpointPrepared  atomic.Bool   // that writeback is done, so the committer may begin the checkpoint
 	replayBacklog       atomic.Int64  // what a restart would replay, in bytes (replayWork)
-	recentBytes         atomic.Int64  // bytes of appends since shrinkJournal last looked
+	recentBytes         atomic.Int64  // bytes appended in shrinkJournal's current measuring period
 	repairing           sync.Mutex    // held while aborted transactions are rebuilt from the records
 	rewriting           iolock.Mutex  // held while compaction or a purge rewrites segments
-	// rollWanted makes the next checkpoint begin a journal file, and so release the current one.
+	// rollWanted makes the next checkpoint switch to a new journal file, so that the checkpoint can release the current file.
 	rollWanted atomic.Bool
-	// publishing is held while the durable state advances, and while the state is frozen and queued for a checkpoint. It keeps later
-	// appends out of the checkpoint's files (invariant 5 of log/DESIGN.md).
+	// publishing is held while durable appends are made visible to readers, and while the state is copied and queued for a checkpoint. This ensures
+	// that a checkpoint's files contain no append that is newer than its state (invariant 5 of log/DESIGN.md).
 	publishing sync.Mutex
 	closing    sync.Once
 }
@@ -76,7 +76,8 @@ func (o Options) directories() directories {
 	return directories{o.Dir, join(o.Dir, "journal"), join(o.Dir, "partitions"), join(o.Dir, "commits"), join(o.Dir, "state"), join(o.Dir, "keys")}
 }
 
-// Submit: see log.Log. It blocks, until ctx ends, while the appends that are not yet in segments exceed Options.TailBytes.
+// Submit implements log.Log. It orders an append, and returns a ticket that is done once the append is durable. It blocks, until ctx ends, while
+// the appends that are not yet in segments exceed Options.TailBytes.
 func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	it, err := parseAppend(a)
 	if err != nil {
@@ -85,7 +86,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if room := maxBatchBytes(b.opts.maxPayload()); it.largest > room {
 		return nil, errs.New(errs.Limit, "%w: a record batch of %d bytes, over the limit of %v", log.ErrTooLarge, it.largest, limit.Bytes(room))
 	}
-	if b.member != nil { // a follower refuses at once, before any wait
+	if b.member != nil { // A follower refuses the append here, so that the client does not first wait for the throttle or for memory.
 		if err := b.sequencer.checkWritable(b.leadership); err != nil {
 			return nil, err
 		}
@@ -95,7 +96,9 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 			return nil, err
 		}
 		b.member.throttle(ctx)
-	} else if b.member != nil && a.Txn != 0 { // a client's DROP; the server's own appends wait for room
+	} else if b.member != nil && a.Txn != 0 {
+		// The append frees space and comes from a client's SQL statement, such as DROP. It fails at once if a majority of the cluster has no room
+		// even for such a write, whereas the server's own appends wait for room.
 		const freesSpace = true
 		if err := b.member.node.CheckRoom(freesSpace); err != nil {
 			return nil, err
@@ -113,18 +116,18 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		b.budget.release(size)
 		return ticket, err
 	}
-	if it.size != size { // The sequencer has removed the batches that were retries.
+	if it.size != size { // The append has shrunk, because the sequencer has removed batches that an idempotent producer had already written.
 		b.budget.release(size - it.size)
 	}
 	return ticket, nil
 }
 
-// Produce: see log.Log.
+// Produce implements log.Log. It submits an append after passing it through the admission hooks of its topics, which may refuse it.
 func (b *Broker) Produce(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	return b.hooks.Produce(ctx, b, a)
 }
 
-// Admit: see log.Log.
+// Admit implements log.Log. It sets the hook that intercepts each Produce to a topic, or removes the hook if it is nil.
 func (b *Broker) Admit(topic log.TopicID, hook log.AdmissionHook) { b.hooks.Set(topic, hook) }
 
 // Throttle sets a hook that may delay every Produce, or nil for none. It must be called before Run.
@@ -133,24 +136,24 @@ func (b *Broker) Throttle(hook log.AdmissionHook) { b.hooks.Throttle = hook }
 // RefuseUntil makes Produce fail until ready is closed.
 func (b *Broker) RefuseUntil(ready <-chan struct{}) { b.hooks.RefuseUntil(ready) }
 
-// Notify: see log.Log.
+// Notify implements log.Log. It signals ch whenever one of the partitions has new durable records, until cancel is called.
 func (b *Broker) Notify(ps []log.Partition, ch chan<- struct{}) (cancel func()) {
 	return b.notify.Add(ps, ch)
 }
 
-// End: see log.Log.
+// End implements log.Log. It returns the Position of the newest durable append.
 func (b *Broker) End() log.Position { return b.durable.end() }
 
-// Topics: see log.Log.
+// Topics implements log.Log. It returns the topics as of the newest durable append, sorted by name.
 func (b *Broker) Topics() []log.Topic { return b.durable.topics() }
 
-// Topic: see log.Log.
+// Topic implements log.Log. It looks up a topic by name.
 func (b *Broker) Topic(name string) (log.Topic, bool) { return b.durable.topic(name) }
 
-// TopicByID: see log.Log.
+// TopicByID implements log.Log. It looks up a topic by id.
 func (b *Broker) TopicByID(id log.TopicID) (log.Topic, bool) { return b.durable.topicByID(id) }
 
-// Bounds: see log.Log.
+// Bounds implements log.Log. It returns a partition's start, end, clean and last stable offsets.
 func (b *Broker) Bounds(p log.Partition) (log.Bounds, error) { return b.durable.bounds(p) }
 
 // LeaderEpoch is the epoch reported to Kafka clients for every partition: it grows with a restore or a new leader, and never decreases.
@@ -160,10 +163,11 @@ func (b *Broker) LeaderEpoch() int32 {
 	return int32(b.durable.mu.state.term)
 }
 
-// Shared implements log.Log. No other program writes a broker's partitions.
+// Shared implements log.Log. It returns nil, because only a log in an external Kafka cluster is shared with other writers.
 func (b *Broker) Shared() log.SharedLog { return nil }
 
-// ReportSkipped does nothing, because the pin of the stores keeps the records that they have yet to read.
+// ReportSkipped implements log.Log, and does nothing. It is for records that were removed before the server's tables and streams had read them.
+// That cannot happen in this log, because those readers pin the records that they have yet to read.
 func (b *Broker) ReportSkipped(*log.Entry, log.TopicID) {}
 
 // InHistory implements log.Log.
@@ -173,8 +177,8 @@ func (b *Broker) InHistory(p log.Position) bool {
 	return b.durable.mu.state.inHistory(p)
 }
 
-// Pin: see log.Log. Unless the holder's name has log.TransientPrefix, a pin survives a restart from the next checkpoint on. Errors:
-// ErrHistoryRemoved when p is not in this log's history.
+// Pin implements log.Log. It keeps the appends after p from being removed, on behalf of the named holder. From the next checkpoint on, the pin
+// survives a restart, unless the holder's name begins with log.TransientPrefix. Errors: ErrHistoryRemoved when p is not in this log's history.
 func (b *Broker) Pin(holder string, p log.Position) error {
 	if !b.InHistory(p) {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, p)
@@ -186,7 +190,7 @@ func (b *Broker) Pin(holder string, p log.Position) error {
 	return nil
 }
 
-// Unpin: see log.Log.
+// Unpin implements log.Log. It releases the holder's pin, which no longer keeps any append from being removed.
 func (b *Broker) Unpin(holder string) { b.pins.remove(holder) }
 
 // Run makes appends durable until ctx ends, and then finishes the appends that were already submitted. It returns nil after a clean stop. If
@@ -271,7 +275,7 @@ func (b *Broker) Close() error {
 
 func (b *Broker) closeFiles() error {
 	if b.commits == nil {
-		return nil // the commit index is opened first, so nothing is open
+		return nil // The commit index is the first file to be opened, so no other file is open either.
 	}
 	closeJournalErr := b.closeJournal()
 	commitsErr := b.commits.Close()

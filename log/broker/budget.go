@@ -11,7 +11,7 @@ import (
 // budget is a semaphore that bounds the bytes of appends that are not yet in segments. Submit acquires them, and the flusher releases them.
 type budget struct {
 	limit int64
-	turn  chan struct{} // capacity 1: held by the waiter that is served next
+	turn  chan struct{} // capacity 1: a lock that the waiter at the head of the queue holds
 
 	mu struct {
 		sync.Mutex

@@ -27,7 +27,7 @@ func checkNotReserved(id string) error {
 	return nil
 }
 
-// bulkIDs tracks which numbers the running bulks use.
+// bulkIDs allocates the numbers in the transactional ids of large appends (log.Bulk), so that concurrent ones never share an id.
 type bulkIDs struct {
 	mu struct {
 		sync.Mutex
@@ -53,15 +53,15 @@ func (b *bulkIDs) free(i int) {
 	b.mu.taken[i] = false
 }
 
-// bulk implements log.Bulk.
+// bulk implements log.Bulk: it writes an append that is too large for memory in pieces, as one Kafka transaction.
 type bulk struct {
 	broker   *Broker
 	number   int
 	id       string
 	producer log.TxnProducer
-	next     map[log.Partition]int32 // sequence numbers
+	next     map[log.Partition]int32 // the producer's next sequence number in each partition
 	ended    bool
-	// written are the tickets of the pieces that may not be durable yet. Each must be checked, because a full disk may refuse one piece and
+	// written has the tickets of the pieces that may not be durable yet. Each ticket must be checked, because a full disk may refuse one piece and
 	// accept later ones.
 	written []*log.Ticket
 }
@@ -78,7 +78,8 @@ func (b *Broker) BeginBulk(ctx context.Context) (log.Bulk, error) {
 	return k, nil
 }
 
-// Piece implements log.Bulk. It leaves a margin, because a batch has more bytes than its records.
+// Piece implements log.Bulk. It returns about how many bytes of records one Write should have. That is at most half of what fits a journal entry,
+// because an encoded batch is larger than its records.
 func (k *bulk) Piece() int { return min(1<<20, maxBatchBytes(k.broker.opts.maxPayload())/2) }
 
 // Write implements log.Bulk.
@@ -100,13 +101,15 @@ func (k *bulk) Write(ctx context.Context, batches []log.PartitionBatch) error {
 	return k.awaitAllBut(ctx, maxPiecesInFlight)
 }
 
-// maxPiecesInFlight is how many pieces of a bulk may wait for the disk. Every other append that arrives meanwhile waits behind them.
+// maxPiecesInFlight is how many pieces of one large append (log.Bulk) may wait for the disk at a time. The number is small, because every other
+// append that arrives meanwhile waits behind them.
 const maxPiecesInFlight = 2
 
 // Flush implements log.Bulk.
 func (k *bulk) Flush(ctx context.Context) error { return k.awaitAllBut(ctx, 0) }
 
-// awaitAllBut waits until all but the last n pieces are durable. A piece that has failed stays in written, so that Flush fails too.
+// awaitAllBut waits until all but the last n submitted pieces are durable. The ticket of a failed piece stays in k.written, so that a later Flush
+// fails too.
 func (k *bulk) awaitAllBut(ctx context.Context, n int) error {
 	for len(k.written) > n {
 		if err := k.written[0].Wait(ctx); err != nil {

@@ -23,7 +23,7 @@ import (
 
 // Report is what Check found.
 type Report struct {
-	// End is the newest append.
+	// End is the Position of the newest append.
 	End log.Position
 	// Appends is how many appends were read from the commit index. Partitions and Bytes say how much was read from segments.
 	Appends    uint64
@@ -31,7 +31,7 @@ type Report struct {
 	Bytes      int64
 	// JournalEntries is how many entries recovery would replay.
 	JournalEntries int
-	// Aborted is how many aborted transactions are remembered.
+	// Aborted is the number of aborted transactions in the partitions' indexes on disk.
 	Aborted int
 	// Faults are errs.Corrupt errors, each with its file and the range of bytes.
 	Faults []error
@@ -59,7 +59,7 @@ func Check(opts Options) (Report, error) {
 	lock, err := takeLock(opts.FS, dirs)
 	if err == nil {
 		defer lock.Close()
-	} else if !errors.Is(err, syscall.EROFS) { // nobody writes to a read-only volume
+	} else if !errors.Is(err, syscall.EROFS) { // The check runs without the lock on a read-only volume, where no process can write.
 		return Report{}, err
 	}
 	var r Report
@@ -71,7 +71,8 @@ func (r *Report) addFault(err error) { r.Faults = append(r.Faults, err) }
 
 func (r *Report) check(opts Options, dirs directories) {
 	snap, err := loadSnapshot(opts.FS, dirs.state)
-	if err != nil && !errors.Is(err, iofs.ErrNotExist) { // without the state directory, checkJournal finds out whether the journal is complete
+	// A missing state directory is not damage in itself. checkJournal then verifies that the journal is complete.
+	if err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		r.addFault(err)
 		return
 	}
@@ -108,8 +109,8 @@ func (r *Report) checkSegments(opts Options, dirs directories, snap *snapshot) m
 	return stores
 }
 
-// checkStore reads a whole partition, and checks that the aborted index lists the transaction of each abort marker. It skips markers before
-// the oldest listed transaction, because the list drops a transaction once its records are gone.
+// checkStore reads a whole partition, and checks that its index of aborted transactions has an entry for each abort marker. It skips the markers
+// before the oldest entry, because the index drops a transaction once its records are gone.
 func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 	var ends []int64
 	store.Aborted().Check(r.addFault, func(t aborted.Txn) {
@@ -130,7 +131,8 @@ func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 	})
 }
 
-// checkCommits compares the index of appends with what the segments hold.
+// checkCommits verifies the commit index, which lists the offsets that each append wrote. The offsets of each partition must be consecutive, and
+// must end where its segments end.
 func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, stores map[log.Partition]*segment.Store) {
 	index, err := commits.Open(opts.commits(dirs), snap.commits)
 	if err != nil {
@@ -139,8 +141,8 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 	}
 	defer index.Close()
 	next := map[log.Partition]int64{}     // the offset after each partition's last append so far
-	through := map[log.Partition]uint64{} // the sequence of the append that last set next
-	thinned := uint64(0)                  // sequence of the newest append that was removed from the index
+	through := map[log.Partition]uint64{} // the sequence of each partition's last append so far
+	thinned := uint64(0)                  // the sequence of the newest append so far that was pruned from the index
 	var last commits.Commit
 	index.Check(r.addFault, func(c commits.Commit) {
 		r.Appends++
@@ -156,7 +158,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		restored := c.Position.Epoch < snap.state.epoch
 		for _, ref := range c.Refs {
 			at, seen := next[ref.Partition]
-			// A gap is also explained if an append since the partition's previous one was removed from the index.
+			// A gap in the offsets is not damage either if some append after the partition's previous append was pruned from the index.
 			isUnexplainedGap := ref.Base > at && thinned < through[ref.Partition] && !restored
 			if seen && (ref.Base < at || isUnexplainedGap) {
 				r.addFault(errs.New(errs.Corrupt, "commit index: append %v writes offset %d of %s partition %d, which ends at %d",
@@ -170,7 +172,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 		if !seen {
 			continue
 		}
-		hasLastAppend := thinned < through[p] // No later append was removed from the index.
+		hasLastAppend := thinned < through[p] // No later append was pruned, so the index has the partition's last append.
 		if at > store.End() || (at < store.End() && hasLastAppend) {
 			r.addFault(errs.New(errs.Corrupt, "commit index: %s partition %d ends at offset %d, its segments at %d", p.Topic, p.Index, at, store.End()))
 		}
@@ -180,7 +182,7 @@ func (r *Report) checkCommits(opts Options, dirs directories, snap *snapshot, st
 	}
 }
 
-// checkKeys reads the key index. Damage there loses nothing: Open rebuilds it.
+// checkKeys verifies the index of record keys. Damage there loses no records, and Open rebuilds the index from them.
 func (r *Report) checkKeys(opts Options, dirs directories) {
 	x, err := keys.Open(keys.Options{FS: opts.FS, Dir: dirs.keys, ReadOnly: true})
 	if err == nil {

@@ -15,12 +15,14 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// This file has retention and DeleteRecords. Both advance a partition's start offset with a startMoved event, which is written to the journal.
-// The flusher removes the segments below that offset at a later checkpoint.
+// This file has retention and DeleteRecords. Both advance a partition's start offset, by writing a startMoved event to the journal. The flusher,
+// which owns the segment files, removes the segments below that offset at a later checkpoint.
 //
 // A pin (log.Log.Pin) is a Position after which its holder has yet to read the log, and no file is removed that a pin needs. A pin also keeps
-// retention from advancing the start offset, unless it belongs to a backup. DeleteRecords advances it regardless. Broker.removableThrough
-// turns the pins into the newest append whose records may be removed.
+// retention from advancing the start offset, unless the pin belongs to a backup. DeleteRecords advances the start offset regardless of pins.
+//
+// Broker.removableThrough computes from the pins the newest append whose records may be removed. A holder also needs the earlier records of the
+// Kafka transactions that were open at its pin, so openTxnLog tracks when those transactions began.
 
 // cleaner removes the records that topics no longer keep. It has its own goroutines, so producers never wait for it. Retention has a
 // goroutine apart from compaction, because compaction may take hours, in which the disk would fill.
@@ -28,29 +30,30 @@ type cleaner struct {
 	broker   *Broker
 	interval time.Duration
 	clock    clock.Clock
-	// damaged are the partitions in which compaction has found damage. They are not compacted again until the next start, whereas other
-	// failures are retried.
+	// damaged has the partitions in which compaction has found corrupt data. They are not compacted again until the server restarts. A compaction
+	// that fails for any other reason is retried.
 	damaged map[log.Partition]bool
-	// reported has the last error that Options.Uncompacted was given for each partition.
+	// reported has the last error that was passed to Options.Uncompacted for each partition, so that the same error is not reported twice.
 	reported map[log.Partition]string
-	// fences has, by partition and producer id, the transaction marker that began the producer's current epoch, as found by earlier
-	// compactions.
+	// fences has, by partition and producer id, the transaction marker that began the producer's current epoch. It carries these markers from one
+	// compaction to the next, because compaction must keep them.
 	fences  map[log.Partition]map[int64]lastWrite
 	pruning pruneProgress
 	lastEnd log.Position // the log's end at the last pass of retention
-	passes  int          // of shrinkJournal
+	passes  int          // the number of calls of shrinkJournal so far
 }
 
-// run makes a pass at each interval.
+// run calls pass after each c.interval, until ctx ends.
 func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 	for clock.Sleep(ctx, c.interval) {
-		// A pass that fails, as on a full disk or at shutdown, is retried, or its error is reported elsewhere.
+		// The error is ignored. A pass that fails, as on a full disk or at shutdown, is either retried or reports its error by other means.
 		_ = pass(ctx)
 	}
 }
 
-// retentionPass applies retention once to the partitions that are not compacted. It first releases the pins of backups that keep too much. On a
-// cluster member it also drops the aborted transactions that have expired and that the member's own readers have passed.
+// retentionPass applies retention once to the topics that are not compacted. It first releases the pins of backups that keep the log for too long
+// or take too much space. On a cluster member it also forgets the aborted transactions whose records have expired and are no longer needed by the
+// member's own readers.
 func (c *cleaner) retentionPass(ctx context.Context) error {
 	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.lowestSequence())
 	c.broker.enforceHoldLimits()
@@ -63,9 +66,9 @@ func (c *cleaner) retentionPass(ctx context.Context) error {
 	return c.applyRetention(ctx, ofUncompactedTopics)
 }
 
-// compactionPass looks once at every compacted partition. As in Kafka, retention of these partitions runs between two compactions, because it
-// would invalidate a compaction in progress. Afterwards it drops the aborted transactions that have no record left, and removes
-// such appends from the commit index.
+// compactionPass applies retention and compaction once to every compacted topic. As in Kafka, retention of these topics runs between two
+// compactions, because it would invalidate a compaction in progress. The pass then forgets the aborted transactions that have no record left, and
+// prunes the appends that have no record left from the commit index.
 func (c *cleaner) compactionPass(ctx context.Context) error {
 	if err := c.applyRetention(ctx, ofCompactedTopics); err != nil {
 		return err
@@ -79,20 +82,21 @@ func (c *cleaner) compactionPass(ctx context.Context) error {
 	return c.pruneCommitIndex(ctx)
 }
 
-// isIdleWithBacklog reports whether nothing was appended since the last pass, while a restart would replay at least one journal file's worth of work.
+// isIdleWithBacklog reports whether nothing was appended since its previous call, and a restart would have to replay at least the size of one
+// journal file. The caller then takes a checkpoint, which shortens that replay.
 func (c *cleaner) isIdleWithBacklog() bool {
 	last := c.lastEnd
 	c.lastEnd = c.broker.durable.end()
 	return c.lastEnd == last && c.broker.replayBacklog.Load() >= int64(c.broker.opts.JournalFileSize)
 }
 
-// These are the values of applyRetention's argument compacted.
+// These constants name the two values of applyRetention's parameter compacted, which selects the topics to process.
 const ofCompactedTopics, ofUncompactedTopics = true, false
 
 // applyRetention advances the start offsets of partitions past the segments that exceed retention. It handles either the compacted topics or the
 // others.
 func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
-	defer func() { // also after an error, because a full disk needs the checkpoint most
+	defer func() { // A checkpoint deletes the expired files. It is requested after an error too, because the error may be a full disk.
 		if c.hasRemovableFiles() {
 			c.broker.requestCheckpoint()
 		}
@@ -102,7 +106,7 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	}
 	leader := c.broker.leaderHandle()
 	if leader == nil {
-		return nil // a follower applies the start offsets that the leader sets
+		return nil // Only the leader moves start offsets, and a follower applies those moves.
 	}
 	var moves []event
 	now := c.clock.Now()
@@ -110,7 +114,8 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
 		deletes, compacts := t.Cleanup()
-		mayLoseSegments := deletes || c.broker.opts.Cut != nil // Cut removes old segments regardless of the cleanup policy.
+		// Options.Cut removes the old segments that the server no longer needs, regardless of the topic's cleanup.policy.
+		mayLoseSegments := deletes || c.broker.opts.Cut != nil
 		if !mayLoseSegments || compacts != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
@@ -132,11 +137,11 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	})
 }
 
-// minSegmentAge keeps a very short retention from creating many files.
+// minSegmentAge is the least age at which a segment is closed for retention, so that a very short retention.ms does not create many files.
 const minSegmentAge = time.Minute
 
-// sealForRetention closes the segments that are as old as their topic's retention. A segment expires as a whole, so one that keeps taking
-// records would keep the expired ones until it is full.
+// sealForRetention closes each active segment that is as old as its topic's retention.ms. A segment expires only as a whole, so an active segment
+// would otherwise keep its expired records until it is full.
 func (c *cleaner) sealForRetention(ctx context.Context) {
 	for _, t := range c.broker.Topics() {
 		retention := t.Number("retention.ms")
@@ -145,19 +150,19 @@ func (c *cleaner) sealForRetention(ctx context.Context) {
 		}
 		for i := range t.Partitions {
 			if store := c.broker.durable.store(log.Partition{Topic: t.ID, Index: i}); store != nil {
-				_ = c.seal(ctx, store, max(retention, minSegmentAge.Milliseconds())) // the next pass tries again
+				_ = c.seal(ctx, store, max(retention, minSegmentAge.Milliseconds())) // After an error, the next retention pass tries again.
 			}
 		}
 	}
 }
 
-// newStart returns the offset below which a partition's segments have expired, or -1 if none has. It judges by the timestamps of the records,
-// because a batch header may claim a wrong maximum (see surveySegments).
+// newStart returns the offset below which a partition's segments have expired, or -1 if none has. It judges by the timestamps of the records
+// themselves, because a batch header may claim a wrong maximum timestamp.
 func (b *Broker) newStart(ctx context.Context, p log.Partition, expired func([]segment.Info) int64) int64 {
 	store := b.durable.store(p)
 	bounds, err := b.Bounds(p)
 	if store == nil || err != nil {
-		return -1 // dropped
+		return -1 // The partition has no segments, or was dropped.
 	}
 	stable := func() []segment.Info {
 		infos, _ := store.Segments()
@@ -168,10 +173,11 @@ func (b *Broker) newStart(ctx context.Context, p log.Partition, expired func([]s
 	}
 	infos := stable()
 	start := expired(infos)
-	// The real timestamps are read only in the segments that seem expired. If any were read, they may keep some of those segments.
+	// The records' own timestamps are read only in the segments that seem expired by their batch headers. If any were read, expiration is computed
+	// again, because those timestamps may be newer than the headers claim.
 	switch read, err := b.surveySegments(ctx, p, store, infos, start); {
 	case err != nil:
-		return -1 // the next pass continues
+		return -1 // The next retention pass reads the remaining timestamps.
 	case read:
 		return min(start, expired(stable()))
 	}
@@ -185,13 +191,15 @@ func (b *Broker) beforeRemoval(ctx context.Context, p log.Partition, below int64
 	return b.opts.BeforeRemoval(ctx, p, below)
 }
 
-// RetentionMS is the retention.ms in force for a topic: see Options.Keeps.
+// RetentionMS returns the retention.ms that is in force for a topic. It is -1 (unlimited) if the topic sets none and Options.Keeps exempts it from
+// the default.
 func (b *Broker) RetentionMS(t *log.Topic) int64 { return b.retention(t, "retention.ms") }
 
-// Keeps reports whether a topic is exempt from the defaults of retention.ms and retention.bytes: see Options.Keeps.
+// Keeps reports whether Options.Keeps exempts a topic from the defaults of retention.ms and retention.bytes.
 func (b *Broker) Keeps(id log.TopicID) bool { return b.opts.Keeps != nil && b.opts.Keeps(id) }
 
-// retention returns retention.ms or retention.bytes. No default applies to a topic that keeps its records.
+// retention returns a topic's retention.ms or retention.bytes, as name selects. It returns -1 (unlimited) if the topic does not set the value and
+// Options.Keeps exempts it from the default.
 func (b *Broker) retention(t *log.Topic, name string) int64 {
 	if _, stated := t.Config[name]; !stated && b.Keeps(t.ID) {
 		return -1
@@ -199,8 +207,9 @@ func (b *Broker) retention(t *log.Topic, name string) int64 {
 	return t.Number(name)
 }
 
-// firstRetainedOffset returns the first offset that a partition keeps under the limits age (retention.ms) and size (retention.bytes), or -1 if it keeps
-// all segments. kept is the sequence of the newest append that may be removed. It follows Kafka's UnifiedLog.deleteOldSegments.
+// firstRetainedOffset returns the first offset that a partition keeps under the limits age (retention.ms) and size (retention.bytes), or -1 if it
+// keeps all segments. A segment also stays if it has an append whose sequence is above the parameter kept. The function follows Kafka's
+// UnifiedLog.deleteOldSegments.
 func (b *Broker) firstRetainedOffset(age, size int64, infos []segment.Info, now time.Time, kept uint64) int64 {
 	excess := int64(0)
 	if size >= 0 {
@@ -248,13 +257,14 @@ func (c *cleaner) hasRemovableFiles() bool {
 // hasManyOpenFiles reports whether segments use so many file descriptors that the process may soon run out.
 func (c *cleaner) hasManyOpenFiles() bool {
 	open := 0
-	for _, s := range c.broker.durable.stores() { // outside durable.mu, because Open blocks while a file is being synced
+	// The files are counted without holding durable.mu, because s.Open blocks while a file is being synced.
+	for _, s := range c.broker.durable.stores() {
 		open += s.Open()
 	}
 	return open > c.broker.opts.openFiles
 }
 
-// lowestSequence returns the sequence of the lowest pin, after which some holder has yet to read the log. It is the maximum if there is no pin.
+// lowestSequence returns the sequence of the lowest pin, after which some reader has yet to read the log. It is math.MaxUint64 if there is no pin.
 func (p *pins) lowestSequence() uint64 {
 	if lowest, pinned := p.lowest(); pinned {
 		return lowest.Sequence
@@ -267,24 +277,26 @@ func (p *pins) lowestSequence() uint64 {
 // were open at its pin.
 func (b *Broker) removableThrough() uint64 { return b.removableThroughAt(b.pins.lowest()) }
 
-// settledAt returns the sequence of the newest append that a reader in log order no longer needs once it has reached a Position.
+// settledAt returns the sequence of the newest append that a reader of the log no longer needs once it has read through the Position at. The result
+// is below that Position if a Kafka transaction was open there, because the reader needs the transaction's records when it commits.
 func (b *Broker) settledAt(at log.Position) uint64 { return b.removableThroughAt(at, true) }
 
-// removableThroughAt returns the sequence of the newest append that a reader at the Position pin no longer needs, or the maximum if pinned is false.
+// removableThroughAt returns the sequence of the newest append that a reader no longer needs once it has read through the Position pin. It allows
+// for the Kafka transactions that were open at pin. If pinned is false, there is no such reader, and the result is math.MaxUint64.
 func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 	if !pinned {
 		return math.MaxUint64
 	}
 	kept := pin.Sequence
 	b.durable.mu.RLock()
-	// A restore forgets transactional ids, so there may have been some at a pin of an earlier epoch.
+	// A restore clears the transactional ids. If the pin precedes a restore, transactions may have been open at it even though no id is known.
 	txns := len(b.durable.mu.state.txns) > 0 || pin.Epoch < b.durable.mu.state.epoch
 	b.durable.mu.RUnlock()
 	if !txns || kept == 0 {
 		return kept
 	}
 	open, known := b.openTxns.at(kept)
-	if !known { // the pin is older than this process
+	if !known { // The pin is older than this process's record of open transactions, so the longest possible transaction is assumed to be open.
 		e, err := b.headerOf(kept)
 		if err != nil {
 			return 0
@@ -301,19 +313,22 @@ func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 	return min(before.Sequence, open.sequence)
 }
 
-// openTxns records when the oldest transaction began that was open after the append with this sequence. oldest is zero if none was open.
+// openTxns describes the Kafka transactions that were open after the append with a given sequence. oldest is the start time of the oldest of them,
+// or zero if none was open.
 type openTxns struct {
 	sequence uint64
 	oldest   time.Time
 }
 
-// openTxnLog notes, at each pass of retention, when the oldest open Kafka transaction began. It keeps the notes back to the lowest pin.
+// openTxnLog is a series of samples, one for each retention pass, of when the oldest open Kafka transaction began. Retention uses it to keep the
+// records of the transactions that were open at a reader's pinned Position. The samples go back to the lowest pin.
 type openTxnLog struct {
 	mu    sync.Mutex
 	noted []openTxns
 }
 
-// at returns the last note at or before an append. A transaction that was open at that append is covered by the note, or began after it.
+// at returns the last sample taken at or before the append with the given sequence. Any transaction that was open at that append was either open in
+// the sample too, or began after the sample was taken.
 func (l *openTxnLog) at(sequence uint64) (_ openTxns, known bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -324,12 +339,12 @@ func (l *openTxnLog) at(sequence uint64) (_ openTxns, known bool) {
 	return l.noted[i], true
 }
 
-// before returns the index of the last note at or before an append, or -1 if there is none.
+// before returns the index of the last sample taken at or before the append with the given sequence, or -1 if there is none.
 func (l *openTxnLog) before(sequence uint64) int {
 	return sort.Search(len(l.noted), func(i int) bool { return l.noted[i].sequence > sequence }) - 1
 }
 
-// note adds a note, and drops the older ones that no pin at or after the sequence pinned can need.
+// note adds the sample now. pinned is the sequence of the lowest pin. The last sample at or before it stays, and all older samples are dropped.
 func (l *openTxnLog) note(now openTxns, pinned uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -340,7 +355,7 @@ func (l *openTxnLog) note(now openTxns, pinned uint64) {
 	l.noted = slices.Delete(l.noted, 0, max(0, l.before(pinned)))
 }
 
-// openTxnsNow returns the last durable append, and when the oldest Kafka transaction began that is open after it.
+// openTxnsNow returns the sequence of the last durable append, and the start time of the oldest Kafka transaction that is open after it.
 func (d *durable) openTxnsNow() openTxns {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -349,7 +364,8 @@ func (d *durable) openTxnsNow() openTxns {
 		if t.status != log.TxnOngoing {
 			continue
 		}
-		// txn.begin may put a start a few nanoseconds ahead of the log's time, to keep starts distinct. One second covers that.
+		// txn.begin may set a transaction's start time a few nanoseconds ahead of the log's time, to keep start times distinct. Subtracting one
+		// second allows for that.
 		if began := unixNano(t.started).Add(-time.Second); now.oldest.IsZero() || began.Before(now.oldest) {
 			now.oldest = began
 		}
@@ -357,7 +373,8 @@ func (d *durable) openTxnsNow() openTxns {
 	return now
 }
 
-// headerOf returns the Time and Txn of an append that is durable.
+// headerOf returns an Entry that has the commit time and the SQL transaction id of the durable append with the given sequence. Its other fields may
+// be unset.
 func (b *Broker) headerOf(sequence uint64) (log.Entry, error) {
 	d := b.durable
 	d.mu.RLock()

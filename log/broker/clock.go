@@ -18,20 +18,22 @@ import (
 const (
 	// clockName is the file that has the last reading of the clock, and its last jump.
 	clockName = "clock"
-	// largeJump is the forward jump from which a single node suspends retention.
+	// largeJump is the smallest forward jump of the clock after which a single node suspends retention by age.
 	largeJump = 10 * time.Minute
-	// largeGap replaces largeJump across a reboot, where a wrong clock looks the same as the time that the machine was off.
+	// largeGap is the smallest forward jump across a reboot that suspends retention by age. It is larger than largeJump, because a wrong clock
+	// cannot be told from the time for which the machine was off.
 	largeGap = 24 * time.Hour
-	// saveClockEvery is how old the saved reading may be.
+	// saveClockEvery is the interval at which a reading of the clock is saved to disk.
 	saveClockEvery = 10 * time.Minute
-	// confirmAfter is how long a member waits after a jump, so that Raft has compared the new time with the other members' clocks.
+	// confirmAfter is how long a cluster member waits after a jump of its clock before it may accept the new time. Raft compares that time with the
+	// other members' clocks meanwhile.
 	confirmAfter = 2 * time.Second
 )
 
 // clockReading pairs the wall clock with the machine's uptime, which nobody can set.
 type clockReading struct {
 	Wall time.Time `json:"wall"`
-	// Uptime counts from the start that Boot names. It includes the time in which the machine was suspended.
+	// Boot identifies the machine's last boot, and Uptime is the time since then. Uptime includes the time in which the machine was suspended.
 	Boot   string        `json:"boot"`
 	Uptime time.Duration `json:"uptime"`
 }
@@ -41,7 +43,7 @@ type ClockJump struct {
 	// At is the clock's time right after the step, and By the step's size.
 	At time.Time     `json:"at,omitzero"`
 	By time.Duration `json:"by,omitempty"`
-	// Rebooted says that the machine may have been off for that long instead.
+	// Rebooted is set if the machine was rebooted across the step. The step may then be real downtime instead of a wrong clock.
 	Rebooted bool `json:"rebooted,omitempty"`
 }
 
@@ -64,13 +66,15 @@ type watchedClock struct {
 		savedClock
 		// isClustered is set while the cluster has other members.
 		isClustered bool
-		// skipped is the size of a member's unconfirmed jumps, which Now subtracts. skippedAt is when the last one was noticed.
+		// skipped is the total of the clock's jumps that a majority of the cluster has not confirmed yet. Now subtracts it from the system's time.
+		// skippedAt is when the last jump was noticed.
 		skipped   time.Duration
 		skippedAt time.Time
 	}
 }
 
-// openClock reads the saved state. Without a valid one, nothing is known of the time before this start.
+// openClock returns a watchedClock that continues from the reading saved in dir. If that file is missing or invalid, a jump while the server was
+// stopped goes undetected.
 func openClock(fs vfs.FS, dir string, now func() time.Time, read func() clockReading) *watchedClock {
 	w := &watchedClock{fs: fs, path: fs.PathJoin(dir, clockName), now: now, read: read}
 	if f, err := fs.Open(w.path); err == nil {
@@ -83,12 +87,13 @@ func openClock(fs vfs.FS, dir string, now func() time.Time, read func() clockRea
 	return w
 }
 
-// Now implements clock.Clock. It notices a jump before it returns a time after it.
+// Now implements clock.Clock. It checks for a jump on each call, so it never returns a time after a jump without having recorded that jump.
 func (w *watchedClock) Now() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now, last := w.now(), w.mu.Last.Wall
-	// The first difference is by the wall clock, the second by the monotonic one.
+	// Round(0) strips the monotonic reading, so this compares the elapsed wall-clock time with the elapsed monotonic time. They differ after a
+	// jump.
 	if (now.Round(0).Sub(last.Round(0)) - now.Sub(last)).Abs() >= raft.MaxSkew {
 		now = w.checkLocked()
 	}
@@ -101,7 +106,8 @@ func (w *watchedClock) check() {
 	w.checkLocked()
 }
 
-// checkLocked compares a new reading with the last one, saves it, and returns its time.
+// checkLocked reads the clock, and records a jump if the wall clock has moved far from what the machine's uptime since the last reading implies. It
+// saves the new reading to disk, and returns its wall-clock time.
 func (w *watchedClock) checkLocked() time.Time {
 	now, last := w.read(), w.mu.Last
 	jump := ClockJump{At: now.Wall.Round(0), By: now.Wall.Round(0).Sub(last.Wall.Round(0))}
@@ -119,7 +125,7 @@ func (w *watchedClock) checkLocked() time.Time {
 		w.mu.Jump = jump
 	}
 	w.mu.Last = now
-	_ = w.saveLocked() // with the older file the next start finds the same jump again
+	_ = w.saveLocked() // If saving fails, the next start detects the same jump from the older file.
 	return now.Wall
 }
 
@@ -131,7 +137,7 @@ func (w *watchedClock) saveLocked() error {
 	return vfs.Replace(w.fs, w.path, p)
 }
 
-// run saves a reading now and then, until ctx ends.
+// run reads and saves the clock every saveClockEvery, until ctx ends.
 func (w *watchedClock) run(ctx context.Context) {
 	for clock.Sleep(ctx, saveClockEvery) {
 		w.check()
@@ -147,11 +153,12 @@ func (w *watchedClock) setClustered(shared bool) {
 	defer w.mu.Unlock()
 	w.mu.isClustered = shared
 	if shared {
-		w.mu.Jump = ClockJump{} // the members must expire the same rows
+		w.mu.Jump = ClockJump{} // One member must not suspend retention alone, because all members must expire the same rows.
 	}
 }
 
-// confirm lets a member follow its clock again once confirmed reports that a majority has the same time. w may be nil.
+// confirm makes Now stop subtracting the jumps of a cluster member's clock, once the function confirmed reports that a majority of the members has
+// the same time. w may be nil.
 func (w *watchedClock) confirm(confirmed func() bool) {
 	if w == nil {
 		return
@@ -181,8 +188,9 @@ func (b *Broker) clockIsLate() bool {
 	return time.Unix(0, b.durable.mu.state.time).Sub(now) >= raft.MaxSkew
 }
 
-// ClockJump returns the jump of a single node's clock that currently suspends retention, or zero. A jump of an hour is reported for an
-// hour. If the clock is set back, the log's time stays at the jump until the clock has reached it again.
+// ClockJump returns the forward jump of a single node's clock that currently suspends retention, or the zero value. A jump is reported for as long
+// as its own size, so a jump of an hour is reported for an hour. If the clock is set back afterwards, the log's commit time stays at the time of
+// the jump until the clock has reached that time again.
 func (b *Broker) ClockJump() ClockJump {
 	w := b.clock
 	if w == nil {

@@ -18,13 +18,14 @@ import (
 // This file opens the log as a member of a Raft cluster, and converts a data directory between the two forms: bootstrapCluster and Enlist make it
 // a member's, and Reset makes it a single node's. member.go has the running member.
 
-// ErrMember is in the error of opening a member's log without Options.Cluster.
+// ErrMember is wrapped by the error that Open returns if the log belongs to a cluster member and Options.Cluster is nil.
 var ErrMember = errs.New(errs.Invalid, "the log belongs to a member of a cluster")
 
-// Cluster are the options of Raft for a member. The log sets Journal, From and Machine, and adds a full disk and its own damage to what Report returns.
+// Cluster has the Raft options of a cluster member. The log overwrites the fields Journal, From, Machine and Now. It also wraps Report, to add its
+// own status, such as a full disk or a damaged segment.
 type Cluster = raft.Options
 
-// Raft returns a member's node, for its status and changes of membership; nil on a single node.
+// Raft returns a cluster member's Raft node, for reading its status and changing the membership. It returns nil on a single node.
 func (b *Broker) Raft() *raft.Node {
 	if b.member == nil {
 		return nil
@@ -68,8 +69,8 @@ func (b *Broker) openMember(from *membership) (err error) {
 	return m.node.Replay(func() bool { return m.applied.Load() < from.committed })
 }
 
-// ReplayThrough informs a member, before Run, that one of its stores has applied a Position. That append is therefore committed, even if a crash has
-// lost the journal's note of it.
+// ReplayThrough makes a cluster member replay its journal through p. It is called before Run, with a Position that the member's tables or views
+// have already applied. That proves that the append is committed, even if a crash has lost the journal's record of the commit.
 func (b *Broker) ReplayThrough(p log.Position) error {
 	if b.member == nil || !b.End().Less(p) {
 		return nil
@@ -100,7 +101,7 @@ func IsMember(opts Options) (bool, error) {
 	return snap != nil && snap.member != nil, err
 }
 
-// ClusterID returns the id of the cluster that the log in opts.Dir belongs to; "" for a single node's.
+// ClusterID returns the id of the cluster that the log in opts.Dir belongs to, or "" if the log is a single node's.
 func ClusterID(opts Options) (id string, err error) {
 	opts = opts.withDefaults()
 	snap, err := loadSnapshot(opts.FS, opts.directories().state)
@@ -113,7 +114,7 @@ func ClusterID(opts Options) (id string, err error) {
 // Clone is the state that a new member needs in addition to the copy of another member's files (Broker.Link).
 type Clone struct {
 	raft.Checkpoint
-	// Holds are the pins of backups.
+	// Holds are the Positions after which the log is kept for the next backup, by the name of their holder.
 	Holds map[string]log.Position
 }
 
@@ -133,9 +134,9 @@ func Enlist(opts Options, c Clone) error {
 	return saveSnapshot(opts.FS, dirs.state, snap.number+1, snap.encode(snap.state.freeze().encode()))
 }
 
-// Reset makes a stopped member's log a single node's, with every append in its journal, committed or not. It returns the last of them. What is
-// appended afterwards is in a new epoch, as after a restore: other members may have had later appends. Errors: Invalid (the log is not a
-// cluster member's).
+// Reset converts the log of a stopped cluster member into the log of a single node. It keeps every append in the journal, committed or not, and
+// returns the Position of the last one. Later appends are in a new epoch, as after a restore, because other members may have had further appends in
+// the old epoch. Errors: Invalid (the log is not a cluster member's).
 func Reset(opts Options) (end log.Position, err error) {
 	if member, err := IsMember(opts); err != nil || !member {
 		return end, cmp.Or(err, error(errs.New(errs.Invalid, "the log in %s does not belong to a member of a cluster", opts.Dir)))
@@ -161,7 +162,9 @@ func Reset(opts Options) (end log.Position, err error) {
 	}
 	b.member, s.keepsAborted = nil, false
 	for holder := range b.pins.all() {
-		if !strings.HasPrefix(holder, log.HoldPrefix) { // some of these holders run on members only, and the others pin again
+		// Only the pins of backups stay. Some of the other pins belong to components that run only in a cluster, and the remaining components pin
+		// the log again.
+		if !strings.HasPrefix(holder, log.HoldPrefix) {
 			b.pins.remove(holder)
 		}
 	}

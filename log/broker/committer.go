@@ -10,23 +10,27 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// The committer is the goroutine that makes ordered appends durable, by group commit: it takes everything that the sequencer has queued and
-// passes it to a writer, and the next group gathers meanwhile. An item is one append or other change of the log's state. Durable items are
-// then published to readers (publish).
+// The committer is the goroutine that makes ordered appends durable, by group commit. It takes all items (appends and other changes of the log's
+// state) that the sequencer has queued, and passes them to a writer, while the next group gathers. Once the items are durable, publish makes them
+// visible to readers.
 //
-// A checkpoint bounds the replay after a restart. It has four steps: requestCheckpoint asks for it, writeOutLoop prepares it by starting the
-// writeback of segments, the committer freezes the durable state between two writes of the journal, and the flusher saves
-// it.
+// A checkpoint bounds the replay after a restart. It has four steps:
+//
+//  1. requestCheckpoint asks for it.
+//  2. writeOutLoop prepares it by writing back the segments' dirty pages.
+//  3. The committer freezes (copies) the durable state between two writes of the journal.
+//  4. The flusher, which writes the segments, syncs them and saves that state.
 
 // idleDelay is how long the committer is idle before it calls writer.idle.
 const idleDelay = 100 * time.Millisecond
 
 const (
-	// checkpointFiles is how many journal files a restart would have to replay when a checkpoint is requested. The journal's syncs take
-	// twice as long while the disk writes segments, so the value lets a burst of appends fit between two checkpoints.
+	// checkpointFiles is the amount of journal to replay, in files, at which a checkpoint is requested. The journal's syncs take twice as long
+	// while the disk writes segments, so the value is large enough for a burst of appends to fit between two checkpoints.
 	checkpointFiles = 8
-	// spareFiles is how many journal files are kept for recycling (1 GiB). A burst fills another checkpointFiles while a checkpoint is
-	// prepared, and creating new files costs a fifth of the throughput.
+	// spareFiles is how many released journal files are kept for reuse (1 GiB by default), because creating new files costs a fifth of the
+	// throughput. A burst of appends fills checkpointFiles files before a checkpoint is requested, and as many again while the checkpoint is
+	// prepared.
 	spareFiles = 2 * checkpointFiles
 	// batchWork is the fixed cost of replaying one batch, expressed as the bytes that could be replayed in the same time.
 	batchWork = 512
@@ -35,17 +39,17 @@ const (
 // replayWork estimates the cost of replaying an append at a restart, in bytes.
 func replayWork(e *log.Entry, size int64) int64 { return size + batchWork*int64(1+len(e.Batches)) }
 
-// writer makes what the committer has gathered durable: in the journal of a single node, or on a majority of members.
+// writer makes groups of ordered appends durable: in the journal of a single node, or on a majority of a cluster's members.
 type writer interface {
-	// write takes over the first n items, which were queued under the leadership l, and ensures that each is published or refused. An error
-	// stops the log.
+	// write takes responsibility for the first n items, and ensures that each is either made durable and visible to readers, or refused. l is the
+	// term as leader in which the items were queued. An error stops the log.
 	write(items []*item, l *leadership) (n int, err error)
-	// idle is called once after each burst, and finish after the last write of a clean end.
+	// idle is called once when writes have paused for idleDelay. finish is called after the last write of a clean shutdown.
 	idle() error
 	finish() error
 }
 
-// commitLoop is the committer's goroutine. It returns when ctx ends, failed is closed, or the writer fails.
+// commitLoop is the group commit loop: it passes the queued appends to w. It returns when ctx ends, the channel failed is closed, or w fails.
 func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w writer) error {
 	idle := time.NewTimer(idleDelay)
 	defer idle.Stop()
@@ -85,7 +89,7 @@ func (b *Broker) commitQueued(w writer, failed <-chan struct{}) (wrote bool, err
 		if err != nil {
 			return true, err
 		}
-		b.startPreparedCheckpoint() // so that continuous writes do not postpone a checkpoint
+		b.startPreparedCheckpoint() // This runs after each write, so that continuous writes do not postpone a checkpoint.
 		if items = items[n:]; len(items) == 0 {
 			items, l = b.sequencer.take()
 		}
@@ -99,7 +103,7 @@ func (b *Broker) commitQueued(w writer, failed <-chan struct{}) (wrote bool, err
 	return wrote, nil
 }
 
-// publish shows durable items to readers, and then completes their tickets. The caller holds publishing.
+// publish makes durable appends and state changes visible to readers, and then completes their tickets. The caller holds b.publishing.
 func (b *Broker) publish(items []*item) {
 	b.durable.commit(items)
 	last := uint64(0)
@@ -119,21 +123,21 @@ func (b *Broker) publish(items []*item) {
 	b.flusher.poke()
 }
 
-// requestCheckpoint asks for a checkpoint of what is durable now, or later.
+// requestCheckpoint asks for a checkpoint that includes at least everything that is durable at the call. It does not wait for the checkpoint.
 func (b *Broker) requestCheckpoint() {
 	if b.checkpointRequested.CompareAndSwap(false, true) {
 		b.checkpointRequests <- struct{}{}
 	}
 }
 
-// startPreparedCheckpoint freezes the state for the checkpoint that writeOutLoop has prepared, if any, and hands it to the flusher. It requests a
-// checkpoint when a restart would have enough to replay.
+// startPreparedCheckpoint begins the requested checkpoint, if writeOutLoop has finished writing back segments for it: it copies the durable state,
+// and queues the copy for the flusher to save. It also requests a checkpoint if a restart would have too much to replay.
 func (b *Broker) startPreparedCheckpoint() {
 	if b.checkpointPrepared.CompareAndSwap(true, false) {
-		b.checkpointRequested.Store(false) // a later request needs a new checkpoint, because this one may lack its appends
-		waiters := b.flusher.takeWaiters() // before the state is frozen, so that it includes every append that they have seen
+		b.checkpointRequested.Store(false) // A later request needs a new checkpoint, because this one may lack the requester's appends.
+		waiters := b.flusher.takeWaiters() // The waiters are taken before the state is copied, so the copy has every append that they have seen.
 		if b.rollWanted.Swap(false) {
-			_ = b.journal.Roll() // the file stays in use, and the next write reports an error that is final
+			_ = b.journal.Roll() // If Roll fails, the current file stays in use. The next write reports the error if it is permanent.
 		}
 		b.publishing.Lock()
 		c := b.freezeCheckpoint()
@@ -151,7 +155,7 @@ func (b *Broker) checkpointIfDue() {
 	}
 }
 
-// freezeCheckpoint freezes the durable state, and returns it as a checkpoint with the matching place in the journal.
+// freezeCheckpoint returns a checkpoint with a copy-on-write copy of the durable state, and the place in the journal from which to replay after it.
 func (b *Broker) freezeCheckpoint() *checkpoint {
 	c := &checkpoint{}
 	if b.member != nil {
@@ -167,7 +171,8 @@ func (b *Broker) freezeCheckpoint() *checkpoint {
 	return c
 }
 
-// revert resets the sequencer to the durable state, after a full disk or a new leader has refused items. Everything queued fails too.
+// revert fails items with cause, after a full disk or a new leader has kept them from becoming durable. It also fails everything that was queued
+// after them, and resets the sequencer, which has already applied them, to the durable state.
 func (b *Broker) revert(items []*item, cause error) {
 	b.durable.mu.Lock()
 	s := b.durable.mu.state.clone()

@@ -21,14 +21,17 @@ import (
 // topic, compact_rows.go identifies records by their rows instead of their keys.
 
 const (
-	// maxCompactionKeys bounds the keys that one compaction holds in memory, at about 40 bytes each. Records after
-	// the last key that fits wait for the next compaction. The value must never be raised: rowCompaction keeps the tombstones of transactions that
-	// span more offsets than this, because an earlier compaction may not have had room for all their keys.
+	// maxCompactionKeys bounds the keys that one compaction holds in memory, at about 40 bytes each. Records after the last key that fits wait for
+	// the next compaction.
+	//
+	// The value must never be raised. If a transaction spans more offsets than this, an earlier compaction may have lacked room for its keys, and
+	// have left records that its tombstones delete. rowCompaction keeps such tombstones, and a higher value would let it remove them.
 	maxCompactionKeys = 1 << 20
 	// maxMergedSegmentBytes is the size up to which small segments are merged.
 	maxMergedSegmentBytes = 256 << 20
-	// Compaction works for compactWorkSlice and then sleeps as long as it worked, at most maxCompactSleep, so it uses half a processor. On a busy
-	// machine, Go lets a goroutine that never blocks run for 10 ms, and a produce would wait that long at each of its steps.
+	// Compaction works for compactWorkSlice and then sleeps for as long as it worked, up to maxCompactSleep, so it uses half a processor. The slice
+	// is short because Go lets a goroutine that never blocks run for 10 ms. On a busy machine, a produce request would wait that long each time it
+	// passes from one goroutine to another.
 	compactWorkSlice = 500 * time.Microsecond
 	maxCompactSleep  = 5 * time.Millisecond
 )
@@ -50,7 +53,7 @@ func (c *cleaner) compact(ctx context.Context) error {
 			}
 			c.reportUncompacted(&t, p, err)
 			if errs.Is(err, errs.Corrupt) || errors.Is(err, log.ErrCorruptBatch) || errors.Is(err, log.ErrInvalidRecord) {
-				// Readers of the partition get the error. Compacting it would lose the records that are still intact.
+				// The partition is excluded from compaction, which would lose the records that are still intact. Its readers get the error.
 				c.damaged[p] = true
 			}
 		}
@@ -71,6 +74,7 @@ func (c *cleaner) reportUncompacted(t *log.Topic, p log.Partition, err error) {
 	}
 }
 
+// compactPartition compacts one partition if its compaction is due, and replaces its old segments with the rewritten ones.
 func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Partition) error {
 	c.broker.rewriting.Lock()
 	defer c.broker.rewriting.Unlock()
@@ -78,8 +82,9 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if store == nil || !c.isCompacted(t) {
 		return nil
 	}
-	rows, known := c.broker.opts.Rows(ctx, *t)               // rows is nil for a topic that is compacted by its keys.
-	if !known || rows == nil && t.ID == log.CatalogTopicID { // the keys of the catalog do not say which records replace others
+	rows, known := c.broker.opts.Rows(ctx, *t) // rows is nil for a topic that is compacted by its record keys.
+	// The catalog topic is never compacted by record keys, because its keys do not say which records replace others.
+	if !known || rows == nil && t.ID == log.CatalogTopicID {
 		return nil
 	}
 	longest := min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))
@@ -106,7 +111,8 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		return err
 	}
 	kept := c.broker.removableThrough()
-	if t.ID == log.CatalogTopicID { // The catalog is compacted only up to the Position that Options.Cut returns.
+	// The catalog topic is compacted only up to the Position that Options.Cut allows, and not past the drop of a topic that still has files.
+	if t.ID == log.CatalogTopicID {
 		kept = min(kept, c.broker.settledAt(c.broker.opts.Cut(t.ID)), c.broker.durable.beforeDropped())
 	}
 	if !r.chooseSegments(infos, cleaned, kept, bounds.Stable) {
@@ -131,17 +137,18 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if err != nil {
 		return err
 	}
-	c.broker.durable.evictBelow(p, r.upTo) // Readers would otherwise still get the removed records from memory.
+	// The cached appends in memory are evicted, because readers would otherwise still get the removed records from them.
+	c.broker.durable.evictBelow(p, r.upTo)
 	groups := r.groups()
 	for i, group := range groups {
 		rewritten, err := c.rewrite(ctx, p, store, &r, group)
 		if err != nil {
 			return err
 		}
-		// The old files go at the next checkpoint, after the snapshot that names the new one.
+		// The old segment files are deleted at the next checkpoint, once a snapshot that names the new file is durable.
 		clean := int64(0)
 		if i == len(groups)-1 {
-			clean = r.upTo // only with the last file, so that an interrupted compaction starts again
+			clean = r.upTo // The clean offset advances only with the last file, so that an interrupted compaction is repeated.
 		}
 		ok, err := c.broker.flusher.replace(ctx, store, rewritten, clean, func() bool {
 			now, known := c.broker.opts.Rows(ctx, *t)
@@ -152,14 +159,16 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		}
 		c.broker.requestCheckpoint()
 		if !ok {
-			return nil // retention or a table's declaration intervened, so the rest of this compaction is abandoned
+			// Retention has removed the segments meanwhile, or the topic's definition has changed. The rest of this compaction is abandoned.
+			return nil
 		}
 	}
 	return nil
 }
 
-// beforeDropped returns the sequence before the first drop of a topic that still has files. A reader of the log gets that topic's batches,
-// and must also get the catalog's record that has created it.
+// beforeDropped returns the sequence just before the earliest drop of a topic that still has files, or math.MaxUint64 if there is none. The catalog
+// topic must not be compacted beyond it. A reader of the log still gets the dropped topic's batches, so it also needs the catalog record that
+// created the topic.
 func (d *durable) beforeDropped() uint64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -169,8 +178,8 @@ func (d *durable) beforeDropped() uint64 {
 	return math.MaxUint64
 }
 
-// isCompacted reports whether a topic still exists and asks for compaction, since its settings may change during a compaction. The catalog is
-// compacted if Options.Cut is set.
+// isCompacted reports whether a topic still exists and has compaction in its cleanup.policy. It looks the topic up again, because the settings may
+// change during a compaction. The catalog topic counts as compacted if Options.Cut is set.
 func (c *cleaner) isCompacted(t *log.Topic) bool {
 	if t.ID == log.CatalogTopicID {
 		return c.broker.opts.Cut != nil
@@ -180,7 +189,8 @@ func (c *cleaner) isCompacted(t *log.Topic) bool {
 	return ok && compact
 }
 
-// seal closes the last segment once it is longest milliseconds old. Without further appends it would otherwise stay open.
+// seal closes a partition's active segment if its age in milliseconds has reached the parameter longest. A segment that gets no further appends
+// would otherwise stay open forever.
 func (c *cleaner) seal(ctx context.Context, store *segment.Store, longest int64) error {
 	infos, _ := store.Segments()
 	if len(infos) == 0 {
@@ -200,7 +210,7 @@ func (c *cleaner) seal(ctx context.Context, store *segment.Store, longest int64)
 	})
 }
 
-// compaction is one compaction of a partition, as Kafka's LogCleaner defines it.
+// compaction is the state of one compaction of a partition. The algorithm is that of Kafka's LogCleaner.
 type compaction struct {
 	topic       *log.Topic
 	store       *segment.Store
@@ -208,20 +218,20 @@ type compaction struct {
 	now         time.Time
 	lastSleep   time.Time
 	cleanOffset int64          // earlier compactions have covered the offsets below it
-	rows        *rowCompaction // nil if records are identified by their keys
+	rows        *rowCompaction // set for a table's topic; nil if records are identified by their keys
 
-	files []segment.Info // to be rewritten
+	files []segment.Info // the segments to rewrite
 	upTo  int64          // keys are collected below this offset, which becomes the clean offset
-	// keys maps the hash of each key in the offsets [cleaned, upTo) to the offset of its last record.
+	// keys maps the hash of each key in the offsets [cleanOffset, upTo) to the offset of its last record.
 	keys      map[[2]uint64]int64
 	maxKeys   int // the limit of len(keys)
 	seeds     [2]maphash.Seed
 	producers map[int64]lastWrite // the last batch of each live producer
-	fences    map[int64]lastWrite // the entries of producers that are transaction markers of a newer epoch
+	fences    map[int64]lastWrite // the subset of producers whose entry is a marker that began a newer epoch
 	it        record.Iterator
 
 	aborted       *record.AbortedCursor
-	hasTxnRecords map[int64]bool // producers with records left of the transaction that the next marker ends
+	hasTxnRecords map[int64]bool // the producers that still have batches of the transaction that their next marker ends
 }
 
 // throttle sleeps now and then, so that compaction uses half a processor, and returns ctx.Err(). It is called before each batch.
@@ -233,9 +243,9 @@ func (r *compaction) throttle(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// chooseSegments selects the closed segments that may be compacted, and reports whether min.cleanable.dirty.ratio or max.compaction.lag.ms makes
-// their compaction due. cleaned is the clean offset, kept the sequence of the newest append that no pin needs, and stable the last
-// stable offset.
+// chooseSegments selects the closed segments that may be compacted. It reports whether min.cleanable.dirty.ratio or max.compaction.lag.ms makes
+// their compaction due. Its parameters are the partition's segments, the offset below which it is already compacted, the sequence of the newest
+// append that no reader has pinned, and the last stable offset.
 func (r *compaction) chooseSegments(infos []segment.Info, cleaned int64, kept uint64, stable int64) bool {
 	lag, longest := r.topic.Number("min.compaction.lag.ms"), r.topic.Number("max.compaction.lag.ms")
 	now := r.now.UnixMilli()
@@ -257,13 +267,15 @@ func (r *compaction) chooseSegments(infos []segment.Info, cleaned int64, kept ui
 	if err != nil {
 		ratio = 0.5
 	}
-	if r.topic.ID == log.CatalogTopicID { // One small new record may make most of the catalog obsolete.
+	// The catalog topic is compacted after any new record, because one small record may make most of it obsolete.
+	if r.topic.ID == log.CatalogTopicID {
 		ratio = 0
 	}
 	return dirty > 0 && (overdue || float64(dirty)/float64(dirty+clean) >= ratio)
 }
 
-// buildOffsetMap finds the newest offset of each key in the segments that are not compacted yet, as many as fit.
+// buildOffsetMap fills r.keys with the newest offset of each key in the segments that are not compacted yet. If the keys exceed r.maxKeys, it
+// shortens the range to compact (r.upTo and r.files).
 func (r *compaction) buildOffsetMap(ctx context.Context) error {
 	full := false
 	for i, s := range r.files {
@@ -298,7 +310,7 @@ func (r *compaction) buildOffsetMap(ctx context.Context) error {
 	return nil
 }
 
-// noteMarker notes a transaction marker that may have begun a newer epoch of its producer, and ignores other batches.
+// noteMarker passes b to noteEpochBump if b is a transaction marker, because a marker may begin a newer epoch of its producer.
 func (r *compaction) noteMarker(b *record.Batch) {
 	if b.Control() {
 		r.noteEpochBump(b.ProducerID, lastWrite{b.LastOffset(), b.ProducerEpoch})
@@ -313,7 +325,7 @@ func (r *compaction) noteEpochBump(id int64, marker lastWrite) {
 	}
 }
 
-// fits reports whether there is room for the keys of a batch. The first batch always fits.
+// fits reports whether the key map has room for the keys of a batch. The first batch always fits, so that compaction makes progress.
 func (r *compaction) fits(b record.Batch) bool {
 	return len(r.keys)+int(b.Count) <= r.maxKeys || len(r.keys) == 0
 }
@@ -366,7 +378,7 @@ func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 		return nil, err
 	}
 	if b.Control() {
-		tombstones = !r.hasTxnRecords[b.ProducerID] // nothing is left of the transaction, so its marker expires like a tombstone
+		tombstones = !r.hasTxnRecords[b.ProducerID] // If no record of the transaction is left, its marker expires like a tombstone.
 		expired = expired && tombstones
 		delete(r.hasTxnRecords, b.ProducerID)
 	} else if b.Transactional() {
@@ -399,7 +411,9 @@ func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if tombstones && !stamped { // Only the first pass could tell that a tombstone stays. A second pass writes the batch's delete horizon.
+	// The batch keeps a tombstone and has no delete horizon yet. Only filtering could show that, so the batch is filtered again to write the
+	// horizon.
+	if tombstones && !stamped {
 		now := r.now.UnixMilli()
 		if p, err = record.Filter(b, &r.it, now+min(r.topic.Number("delete.retention.ms"), math.MaxInt64-now), keep); err != nil {
 			return nil, err
@@ -418,7 +432,7 @@ func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 	return p, nil
 }
 
-// newestOffset returns the offset of a key's last record among those not compacted before, or -1 if it has none there.
+// newestOffset returns the offset of a key's last record in the dirty part of the partition, or -1 if the key has no record there.
 func (r *compaction) newestOffset(key []byte) int64 {
 	if offset, ok := r.keys[r.hash(key)]; ok {
 		return offset
@@ -426,9 +440,9 @@ func (r *compaction) newestOffset(key []byte) int64 {
 	return -1
 }
 
-// lastWrite is the last batch of a producer.
+// lastWrite identifies the last batch that a producer has written to a partition.
 type lastWrite struct {
-	offset int64 // of its last record
+	offset int64 // the offset of the batch's last record
 	epoch  int16
 }
 
@@ -456,7 +470,9 @@ func (c *cleaner) rewrite(ctx context.Context, p log.Partition, store *segment.S
 		}
 		return left, own
 	})
-	if own == nil { // only the store's errors count as damage, not a producer's batch that cannot be decoded
+	// Only an error in reading or writing the segments counts as damage. An error from the filter, such as a client's batch that cannot be decoded,
+	// does not.
+	if own == nil {
 		err = c.broker.durable.noteDamage(p, group[len(group)-1], err)
 	}
 	return rewritten, err

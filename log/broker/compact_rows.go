@@ -9,39 +9,43 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// rowCompaction extends the compaction of one partition (compact.go) to a table's topic. A record is identified by the name of the row that
-// it changes: bytes that log.Rows derives from the record, and that take the place of its key. The name may depend on the table's definition,
-// and so on the Position at which the record took effect. As in Kafka, the dirty part begins at the clean offset, where earlier
-// compactions ended.
+// rowCompaction adapts Kafka's log compaction (compact.go) to a table's topic, in which a record's key does not identify the row that it changes.
+// It uses the row's name in place of the key: bytes that log.Rows derives from the record. The name may depend on the table's definition, and so on
+// the Position at which the record took effect. As in Kafka, the clean offset is where earlier compactions ended, and the records from there on are
+// dirty.
 //
-// Replaying the compacted partition must give the same rows. So each record stays that changes no row, and so does the record of each row
-// that took effect last. That need not be the record with the highest offset, because a transaction's records take effect with its
-// commit marker.
+// Replaying the compacted partition must give the same rows. Compaction therefore keeps every record that changes no row, and for each row the
+// record that took effect last. That need not be the record with the highest offset, because a transaction's records take effect with its commit
+// marker.
+//
+// buildOffsetMap finds those last records in a first scan, and dropFilter selects the records to remove while the segments are rewritten.
 type rowCompaction struct {
 	broker     *Broker
 	compaction *compaction
 	rows       log.Rows
 	// start is the partition's start offset. The Positions of older records are unknown, so they stay until their files are removed.
 	start int64
-	// ignoresPosition is set when the name of a record's row does not depend on its Position, which is then not looked up.
+	// ignoresPosition is set if a record identifies the same row at every Position, whatever the table's definition. The Positions of records are
+	// then not looked up.
 	ignoresPosition bool
 	// open has, by producer, the first offset of each transaction that ends after the compacted range. Its records stay as they are.
 	open map[int64]int64
-	// effects has, by producer, the committed transactions that need special care: those that span a change of row names or the clean offset,
-	// and those that span more offsets than one compaction has room for keys.
+	// effects has, by producer, the committed transactions whose records cannot be treated like ordinary ones. Such a transaction spans a change in
+	// how the table's rows are identified, or spans the clean offset, or has more offsets than one compaction has room for keys.
 	effects map[int64][]txnEffect
-	bulks   map[int64]bool // the producers whose transactions SQL has committed
+	bulks   map[int64]bool // the producers whose transactions are large SQL commits (log.Bulk)
 	full    bool           // there is no room for more keys
 }
 
 var errOffsetMapFull = errors.New("a round has no room for more keys")
 
-// txnEffect is a transaction that began at the offset first and took effect with its marker.
+// txnEffect describes a committed transaction: the offsets of its first record and its commit marker, and the Position at which it took effect.
 type txnEffect struct {
 	first, marker int64
 	at            log.Position
-	// keepsTombstones is set when the transaction's tombstones must stay, because the records that they delete may still exist. Either this is the
-	// first compaction that sees its marker, or it is so long that the first such compaction may have lacked room for its keys.
+	// keepsTombstones is set if the transaction's tombstones must stay, because the records that they delete may still exist. That is so in the
+	// first compaction that sees the transaction's commit marker. It is also so if the transaction is so long that this first compaction may have
+	// lacked room for its keys.
 	keepsTombstones bool
 }
 
@@ -51,8 +55,8 @@ func newRowCompaction(b *Broker, r *compaction, rows log.Rows, start int64) *row
 		open: map[int64]int64{}, effects: map[int64][]txnEffect{}, bulks: map[int64]bool{}}
 }
 
-// buildOffsetMap finds the record that took effect last for each row among the records not compacted before. It scans the compacted records too,
-// because a transaction that began there may end later.
+// buildOffsetMap finds, for each row, the record that took effect last among the records that are not compacted yet. It scans the already compacted
+// records too, because a transaction that began among them may commit later.
 func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
 	r := w.compaction
 	for i, s := range r.files {
@@ -92,15 +96,17 @@ func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
 	return nil
 }
 
-// handleMarker handles a transaction marker. If it commits, the records of its transaction take effect here. If their keys do not all fit, the
-// transaction stays unchanged in this compaction, and the next one begins with its marker. A transaction that is too large even for a
-// compaction of its own (alone) would block all progress. Its records that fit replace older ones, and the next compaction begins after it.
+// handleMarker handles a transaction marker. If it is a commit marker, the transaction's records take effect here, and are added to the key map.
+//
+// If their keys do not all fit the map, this compaction leaves the transaction unchanged, and the next compaction begins at the marker. If they do
+// not fit even an empty map, that would block all progress. The records that fit then replace older ones, and the next compaction begins after the
+// marker.
 func (w *rowCompaction) handleMarker(ctx context.Context, marker record.Batch, dirty bool) error {
 	first, begun := w.open[marker.ProducerID]
 	delete(w.open, marker.ProducerID)
 	txn, commit, ok := record.Marker(marker, w.compaction.partition)
 	if !ok || !commit || !begun {
-		return nil // nothing is left of it, or nothing took effect
+		return nil // The batch commits nothing, or no record of its transaction is left.
 	}
 	at, err := w.position(marker.BaseOffset)
 	if err != nil {
@@ -141,7 +147,8 @@ func (w *rowCompaction) handleMarker(ctx context.Context, marker record.Batch, d
 	return nil
 }
 
-// position returns the Position of the append that wrote an offset, or zero if the row that a record changes does not depend on it.
+// position returns the Position of the append that wrote an offset. It returns zero without a lookup if the table's records identify the same rows
+// at every Position.
 func (w *rowCompaction) position(offset int64) (log.Position, error) {
 	if w.ignoresPosition {
 		return log.Position{}, nil
@@ -149,7 +156,7 @@ func (w *rowCompaction) position(offset int64) (log.Position, error) {
 	return w.broker.PositionOf(w.compaction.partition, offset)
 }
 
-// bySQL reports whether the append of an offset commits a SQL transaction.
+// bySQL reports whether the append that wrote an offset is the commit of a SQL transaction.
 func (w *rowCompaction) bySQL(offset int64) (bool, error) {
 	at, err := w.broker.PositionOf(w.compaction.partition, offset)
 	if err != nil {
@@ -159,7 +166,8 @@ func (w *rowCompaction) bySQL(offset int64) (bool, error) {
 	return e.Txn != 0, err
 }
 
-// rowNames returns the rows that the records of a batch change. A batch from SQL has no producer id, unless it is part of a log.Bulk.
+// rowNames returns, for each record of a batch, the bytes that identify the row which it changes, or nil if it changes none. That depends on
+// whether SQL wrote the batch. A batch from SQL has no producer id, unless it is part of a large commit (log.Bulk).
 func (w *rowCompaction) rowNames(b record.Batch, at log.Position) (_ [][]byte, err error) {
 	bySQL := b.Transactional() && w.bulks[b.ProducerID]
 	if b.ProducerID < 0 {
@@ -170,7 +178,8 @@ func (w *rowCompaction) rowNames(b record.Batch, at log.Position) (_ [][]byte, e
 	return w.rows.Names(w.compaction.partition, b.Bytes, at, bySQL)
 }
 
-// addRows records each record of a batch as the last one of its row. The batch takes effect at the Position at. Errors: errOffsetMapFull.
+// addRows enters each record of a batch into the key map, as the newest record of its row. The batch takes effect at the Position at. Errors:
+// errOffsetMapFull.
 func (w *rowCompaction) addRows(b record.Batch, at log.Position) error {
 	if !w.compaction.fits(b) {
 		return errOffsetMapFull
@@ -191,9 +200,9 @@ func (w *rowCompaction) addRows(b record.Batch, at log.Position) error {
 	return it.Err()
 }
 
-// dropFilter returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed
-// only in a later compaction than the records that it deletes. They may be in different files, and a crash between the two would revive the
-// row.
+// dropFilter returns a function that reports whether a record of b can be removed, or nil if the batch stays as it is. A tombstone is removed only
+// in a later compaction than the records that it deletes. Those records may be in another file, and a crash between the replacements of the two
+// files would revive the row.
 func (w *rowCompaction) dropFilter(b record.Batch, expired bool) (func(record.Record) bool, error) {
 	if b.LastOffset() < w.start {
 		return nil, nil

@@ -7,13 +7,14 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// A backup that has the stores at some Position need not copy the segments whose records those stores already contain. Such segments are
-// called covered. This file finds them, and lets a restore open the log without them.
+// A backup that has the server's tables, streams and views at some Position need not copy the segments whose records they already contain. Such
+// segments are called covered. This file finds them, and lets a restore open the log without them.
 
-// Prefix lists the covered segments of one partition, which are its oldest, in a copy of the log's files (Linked).
+// Prefix lists the oldest segments of one partition, which a backup may leave out because its tables and streams already contain their records.
+// Paths are their files in a copy of the log (Linked).
 type Prefix struct {
 	Partition log.Partition
-	// End is the offset after their last record.
+	// End is the offset after the last record in those segments.
 	End   int64
 	Paths []string
 }
@@ -26,10 +27,11 @@ func (b *Broker) Covered(l *Linked, at log.Position) (prefixes []Prefix) {
 		_, index := b.keys.get(p)
 		isIndexIncomplete := index != nil && !l.indexed[p]
 		if len(files.Segments) == 0 || isIndexIncomplete {
-			continue // a key index that is being built needs the records
+			continue // The partition has no segments, or its key index is still being built and needs the records.
 		}
 		last := settled
-		if !l.open[p] && files.Segments[len(files.Segments)-1].Last <= at.Sequence { // no transaction of the partition ends after at
+		// The partition has no open transaction and no append after the Position at, so all its records have taken effect by then.
+		if !l.open[p] && files.Segments[len(files.Segments)-1].Last <= at.Sequence {
 			last = at.Sequence
 		}
 		prefix := Prefix{Partition: p}
@@ -64,7 +66,7 @@ func (s *snapshot) leaveOut(m log.StartMove) {
 	s.segments[m.Partition] = files
 }
 
-// builtPartitions returns the partitions whose index is complete.
+// builtPartitions reports, for each partition with a key index, whether that index is completely built.
 func (k *keyIndex) builtPartitions() map[log.Partition]bool {
 	k.mu.RLock()
 	defer k.mu.RUnlock()

@@ -14,11 +14,11 @@ import (
 // When a read finds a corrupt segment, the log keeps running. This file remembers the first damage of each partition, so that it can be
 // reported and, in a cluster, repaired from other members. It also adds the advice for the operator to the error.
 
-// Remedy is what an operator does about a damaged log.
+// Remedy is the advice for the operator that accompanies an error about a damaged log.
 const Remedy = "Check the disk. Stop the server and run `miracledb log check` to list all damage, then restore a backup into a new directory. " +
 	"If only one topic is damaged and its data is not needed, drop it instead."
 
-// MemberRemedy is what an operator does about damage that a member of a cluster cannot repair from the others.
+// MemberRemedy is the advice for the operator about damage that a cluster member cannot repair from the other members.
 const MemberRemedy = "Check the disk. If the other members have a leader, stop this one, run `miracledb cluster remove` with its id against another member, " +
 	"and start it with an empty data directory and --join. Without a leader, keep the directory and start the others first."
 
@@ -30,10 +30,10 @@ type Damage struct {
 	Topic     string
 	Partition int32
 	Err       error
-	// FailedRepairs counts the attempts to repair it from other members.
+	// FailedRepairs counts the failed attempts to repair the partition from other members of the cluster.
 	FailedRepairs int
 
-	offset int64 // at which the read began
+	offset int64 // the offset at which the failed read began
 }
 
 // damages has the first Damage of each partition.
@@ -44,7 +44,8 @@ type damages struct {
 	replicated atomic.Bool
 }
 
-// noteDamage remembers a Corrupt error of a read from an offset on, and returns it with the remedy. Other errors pass unchanged.
+// noteDamage takes the error of a read that began at an offset of p. If the error is Corrupt, it records the partition as damaged, and returns the
+// error with advice for the operator. Any other error is returned unchanged.
 func (d *durable) noteDamage(p log.Partition, offset int64, err error) error {
 	if !errs.Is(err, errs.Corrupt) {
 		return err
@@ -57,7 +58,9 @@ func (d *durable) noteDamage(p log.Partition, offset int64, err error) error {
 	if _, known := d.damages.found[p]; !known {
 		d.damages.found[p] = Damage{Partition: p.Index, Err: err, offset: offset}
 	}
-	if d.damages.replicated.Load() { // %v hides log.ErrCorruptBatch, on which Kafka's consumers would stop retrying
+	// Other members can repair the damage, so clients should retry. Formatting with %v hides log.ErrCorruptBatch, on which Kafka's consumers would
+	// stop retrying.
+	if d.damages.replicated.Load() {
 		return errs.New(errs.Corrupt, "%v", err).WithHint("%s", RepairHint)
 	}
 	return withRemedy(err)
@@ -71,7 +74,8 @@ func withRemedy(err error) error {
 	return errs.New(errs.Corrupt, "%w", err).WithHint("%s", Remedy)
 }
 
-// Damages lists the damage that reads have found since Open, by topic and partition. An entry ends when its file leaves the log, or is repaired.
+// Damages lists the damage that reads have found since Open, sorted by topic and partition. An entry is dropped once the damaged segment is removed
+// or repaired.
 func (b *Broker) Damages() (all []Damage) {
 	d := b.durable
 	d.damages.Lock()

@@ -6,7 +6,9 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Producers returns the idempotent producers that a partition remembers, by id.
+// This file describes partitions and the log's volume, for monitoring and administration.
+
+// Producers returns the idempotent producers whose state a partition still keeps, sorted by id.
 func (b *Broker) Producers(p log.Partition) []log.ActiveProducer {
 	d := b.durable
 	d.mu.RLock()
@@ -28,7 +30,7 @@ func (b *Broker) Producers(p log.Partition) []log.ActiveProducer {
 	return out
 }
 
-// Size is the bytes of a partition's segments.
+// Size returns the total size of a partition's segments, in bytes.
 func (b *Broker) Size(p log.Partition) (size int64) {
 	if store := b.durable.store(p); store != nil {
 		infos, _ := store.Segments()

@@ -1,35 +1,41 @@
-// Package broker is the embedded Log: durable on one node or on a majority of a cluster, ordered by one sequencer.
+// Package broker is the built-in implementation of log.Log. It puts all appends into one order, and makes them durable on a single node or on a
+// majority of a cluster.
 //
-// An append goes through four stages, each with its own type:
+// An append goes through four stages:
 //
 //	Submit ─▶ sequencer ─▶ committer ─▶ durable ─▶ flusher
 //	          checks,      journal      readers    segments,
 //	          offsets,     write+sync   see it     commit index,
 //	          Position     (group)                 checkpoints
 //
-// The sequencer holds the state that every ordered append leads to (topics, next offsets, producers) and orders an append before it is
-// durable. The committer takes all that waits, writes one journal entry, syncs once and completes the tickets. The durable stage holds
-// the same state as of the durable end, and the newest entries in memory. The flusher writes them behind to segments and commit index;
-// now and then it syncs those, writes a state snapshot and releases the journal files that recovery no longer needs.
+// The journal is the write-ahead log. Segments are the files that hold a partition's records. The commit index lists, for each append, where its
+// batches are in the segments. The log's state is its metadata, such as topics, next offsets and producers.
 //
-// On a member of a cluster the committer proposes its groups to Raft, and entries enter the durable stage when they are committed.
-// A follower decodes the leader's entries into both states, so it can lead at once. Writes go through the handle of one term.
+// The sequencer orders an append before it is durable, and holds the state that results from every append ordered so far. The committer performs
+// group commit: it takes all waiting appends, writes one journal entry, syncs once and completes their tickets. The durable stage holds a second
+// copy of the state, as of the last durable append, and the newest appends in memory. The flusher copies those appends to the segments and the
+// commit index in the background. At a checkpoint it syncs these files, writes a snapshot of the state, and releases the journal files that
+// recovery no longer needs.
 //
-// Open loads the snapshot, opens segments and commit index at the sizes it names, and replays the journal from the place
-// it names. So a start costs the journal since the last checkpoint, whatever the size of the log.
+// On a member of a cluster the committer proposes each group of appends to Raft, and they enter the durable stage when Raft has committed them. A
+// follower applies the leader's entries to both copies of the state, so it can lead as soon as it is elected. Writes go through a Broker that is
+// valid for only one Raft term.
 //
-// Memory is bounded: entries not yet in segments take at most Options.TailBytes, after which Submit waits for the disk.
+// Open loads the snapshot, opens the segments and the commit index at the sizes that the snapshot records, and replays the journal from the place
+// that the snapshot records. A start therefore replays only the journal since the last checkpoint, whatever the size of the log.
 //
-// Beside these runs the cleaner: retention and compaction decide on goroutines of their own, what they decide is an event
-// in the journal, local state, or a file beside the old ones, and old files go after the snapshot that no longer names them.
+// Memory is bounded: appends that are not yet in segments take at most Options.TailBytes, after which Submit waits for the disk.
 //
-// Kafka transactions are events too (an id's producer, its partitions, its offsets), checked where appends are ordered;
-// the end of one is a single append.
+// The cleaner performs retention and compaction on goroutines of its own. Its results are a new start offset in the journal, a change of the node's
+// local state, or a rewritten file next to the old ones. Old files are deleted only after a snapshot that no longer names them is durable.
 //
-// A failed fsync ends the broker: Run returns the error, the appends in the failed group are of unknown outcome, every
-// other one is refused. A full disk does not: the appends that did not fit are refused with errs.Unavailable and nothing
-// of them remains, reads continue, and appends work again when there is room.
+// A change of the state that is not an append is called an event, and is written to the journal too. Events record the producer, partitions and
+// consumer offsets of each Kafka transaction, and the sequencer checks them as it checks appends. A transaction ends with a single append.
 //
-// DESIGN.md in the parent directory has the file map and what is not obvious. The package deliberately knows no Kafka
-// requests, no SQL, and nothing inside a record but those of the catalog topic.
+// A failed fsync stops the broker: Run returns the error, the outcome of the appends in the failed group is unknown, and every other append is
+// refused. A full disk does not stop it: the appends that did not fit are refused with errs.Unavailable and nothing of them remains, reads
+// continue, and appends work again when there is room.
+//
+// DESIGN.md in the parent directory has a map of the files and explains the harder decisions. The package deliberately knows no Kafka requests and
+// no SQL, and interprets record values only in the catalog topic.
 package broker

@@ -13,33 +13,35 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// durable is the stage that readers see: the state at the last durable append, the tail, and each partition's segments. The tail is the
-// newest entries, in memory. The committer adds to it, and an entry may be evicted only after the flusher has written it to segments. Evicted
-// elements are cleared in place, so a reader must copy what it needs before it releases mu.
+// durable is the part of the log that readers see: the log's state as of the last durable append, each partition's segments, and the tail. The tail
+// is a cache of the newest appends in memory. The committer adds each append to the tail once it is durable in the journal. An append may be
+// evicted only after the flusher has written it to segments. Evicted elements are cleared in place, so a reader must copy what it needs before it
+// releases mu.
 type durable struct {
 	damages damages
-	keep    int64        // the size in bytes that the tail may keep for readers although segments have it
-	repairs atomic.Int64 // counts rebuilds of aborted indexes, so that abortedIn can detect one
+	keep    int64        // appends that are already in segments are evicted while the tail exceeds this many bytes
+	repairs atomic.Int64 // counts the rebuilds of indexes of aborted transactions, so that abortedIn can detect one
 
 	mu struct {
 		sync.RWMutex
 		state      *state
 		tail       []tailEntry // consecutive appends up to state.sequence
-		bytes      int64       // of memory that tail takes
+		bytes      int64       // the memory that tail takes
 		flushed    uint64      // sequence of the last append in segments and commit index
 		partitions map[log.Partition]*partitionView
-		changed    chan struct{} // closed when the end moves
-		stopped    error         // why the end will not move again
+		changed    chan struct{} // closed and replaced when an append becomes durable, or the log stops
+		stopped    error         // why the log has stopped, or nil
 	}
 }
 
+// tailEntry is a durable append that is cached in memory.
 type tailEntry struct {
 	entry log.Entry
 	parts []batchInfo
 	size  int64 // bytes of its batches
 }
 
-// entryMemory and batchMemory are about what an entry and each of its batches take in memory beside their bytes.
+// entryMemory and batchMemory estimate the overhead in memory, in bytes, of a cached append and of each of its batches.
 const (
 	entryMemory = 512
 	batchMemory = 320
@@ -49,13 +51,13 @@ func (e *tailEntry) memory() int64 {
 	return e.size + entryMemory + int64(len(e.entry.Batches))*batchMemory
 }
 
-// partitionView has the two places from which a partition is read: its segments, and its batches in the tail.
+// partitionView has the two places from which a partition is read: its segments on disk, and its newest batches, which are cached in memory.
 type partitionView struct {
 	store *segment.Store
 	tail  []tailBatch
 }
 
-// tailBatch is a batch of a tail entry.
+// tailBatch is one batch of an append that is cached in memory. It has the offsets [base, next).
 type tailBatch struct {
 	base, next   int64
 	bytes        []byte
@@ -120,11 +122,11 @@ func (d *durable) viewLocked(p log.Partition) *partitionView {
 	return v
 }
 
-// evictLocked drops the oldest entries from memory, if segments have them, while the entries in memory exceed keep.
+// evictLocked drops the oldest appends from the cache in memory until it takes at most d.keep bytes. It drops only appends that are in segments.
 func (d *durable) evictLocked() { d.evictWhileLocked(func() bool { return d.mu.bytes > d.keep }) }
 
-// evictBelow drops the oldest entries until memory has no record of p below offset, so that readers see what compaction leaves of those
-// records. The records must be in segments.
+// evictBelow drops the oldest appends from the cache in memory until it has no record of p below offset. Readers then get those records from the
+// segments, and so see the result of compaction. The records must already be in segments.
 func (d *durable) evictBelow(p log.Partition, offset int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -132,7 +134,8 @@ func (d *durable) evictBelow(p log.Partition, offset int64) {
 	d.evictWhileLocked(func() bool { return v != nil && len(v.tail) > 0 && v.tail[0].base < offset })
 }
 
-// evictWhileLocked drops the oldest entries that are in segments for as long as more returns true.
+// evictWhileLocked drops the oldest appends from the cache in memory for as long as the function more returns true. It stops at the first append
+// that is not in segments yet.
 func (d *durable) evictWhileLocked(more func() bool) {
 	n := 0
 	for n < len(d.mu.tail) && more() && d.mu.tail[n].entry.Position.Sequence <= d.mu.flushed {
@@ -150,7 +153,7 @@ func (d *durable) evictWhileLocked(more func() bool) {
 	d.mu.tail = d.mu.tail[n:]
 }
 
-// unflushed returns about maxBytes of the entries that segments do not have.
+// unflushed returns the oldest durable appends that are not in segments yet, up to about maxBytes.
 func (d *durable) unflushed(maxBytes int64) []tailEntry {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -166,7 +169,7 @@ func (d *durable) unflushed(maxBytes int64) []tailEntry {
 	return slices.Clone(d.mu.tail[from:to])
 }
 
-// setFlushed says that segments and commit index have everything up to sequence.
+// setFlushed records that the segments and the commit index have every append up to sequence, so those appends may leave memory.
 func (d *durable) setFlushed(sequence uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -174,7 +177,7 @@ func (d *durable) setFlushed(sequence uint64) {
 	d.evictLocked()
 }
 
-// flushedTo is the sequence up to which segments, commit index and key index have everything.
+// flushedTo returns the sequence up to which all appends are written to the segments, the commit index and the key index.
 func (d *durable) flushedTo() uint64 {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -260,14 +263,16 @@ func (d *durable) stores() (all []*segment.Store) {
 	return all
 }
 
-// find returns the index of the tail batch that holds offset, -1 when it is older than the tail.
+// find returns the index in v.tail of the batch that holds offset, or -1 if the offset precedes all batches in memory.
 func (v *partitionView) find(offset int64) int {
 	return sort.Search(len(v.tail), func(i int) bool { return v.tail[i].base > offset }) - 1
 }
 
-// tailForTime returns the first batch among the newest entries in memory (the tail), from an offset on, whose header claims a timestamp of
-// ms or later. next is where the search continues: after that batch, at from if that offset has left the tail meanwhile, or -1 if there are
-// no more batches.
+// tailForTime searches the batches of p that are cached in memory, from the offset from on. It returns the first batch whose header has a maximum
+// timestamp of at least ms. next is the offset at which the caller continues the search:
+//   - the end of the returned batch, if there is one;
+//   - from, if that offset has been evicted from memory and must be searched in the segments;
+//   - -1, if no batch matches.
 func (d *durable) tailForTime(p log.Partition, from, ms int64) (batch []byte, next int64) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

@@ -11,16 +11,18 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// effectFinder finds the append with which each batch of some closed segments took effect. That is the batch's own append or, for a batch of a
-// Kafka transaction, the append of its marker. PurgeRecords needs it to decode records as they were decoded then.
+// effectFinder finds, for the batches in some closed segments of a partition, the append with which each batch took effect. That is the batch's own
+// append or, for a batch of a Kafka transaction, the append of the transaction's marker. PurgeRecords needs that append's Position to decode the
+// records as they were decoded at that time.
 type effectFinder struct {
 	broker    *Broker
 	partition log.Partition
 	store     *segment.Store
 	segments  []segment.Info
-	// markers has the offsets of each producer's markers, rising. It is read when the first batch of a transaction needs it.
+	// markers has the offsets of each producer's transaction markers, in ascending order. It is filled when the first transactional batch needs it.
 	markers map[int64][]int64
-	// recent are the partition's appends in a stretch of the commit index. Searching that index for each batch would take far longer.
+	// recent caches the partition's appends from the part of the commit index that was read last. Searching that index for each batch would take
+	// far longer.
 	recent []appendedRange
 }
 
@@ -30,8 +32,9 @@ type appendedRange struct {
 	log.Effect
 }
 
-// effectOf returns the effect of a data batch. ended is false if its transaction has no marker in the segments, and has not aborted either. A
-// restore aborts the open transactions without markers, and each of their batches then counts as taking effect with its own append.
+// effectOf describes the append with which a data batch took effect. ended is false if the batch belongs to a transaction that is still open: it
+// has no marker in the segments, and is not listed as aborted. A restore aborts open transactions without writing markers, and each of their
+// batches counts as taking effect with its own append.
 func (e *effectFinder) effectOf(b record.Batch) (_ log.Effect, ended bool, err error) {
 	offset := b.LastOffset()
 	if b.Transactional() {
@@ -72,7 +75,8 @@ func (e *effectFinder) appendOf(offset int64) (log.Effect, error) {
 		return e.recent[i].Effect, nil
 	}
 	at, err := e.broker.PositionOfGivenUp(e.partition, offset)
-	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrHistoryRemoved) { // it is older than all that a replay reads
+	// The append is older than anything that a replay reads, so its Position is left zero.
+	if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrHistoryRemoved) {
 		return log.Effect{Partition: e.partition}, nil
 	} else if err != nil {
 		return log.Effect{}, err

@@ -18,7 +18,7 @@ type event interface {
 
 type eventKind byte
 
-// Kinds of events. docs/internals/format/journal.md draws them.
+// These values identify the type of an event in the journal. docs/internals/format/journal.md specifies their encodings.
 const (
 	eventStart      eventKind = 1
 	eventTxn        eventKind = 2
@@ -28,11 +28,11 @@ const (
 	eventForgotten  eventKind = 6
 	eventTimed      eventKind = 7
 	eventHold       eventKind = 8
-	eventEvicted    eventKind = 9 // from log.LevelChecked on
+	eventEvicted    eventKind = 9 // written only once all members support log.LevelChecked
 )
 
-// producerIDsAllocated allocates all producer ids below it. It has an item kind of its own in the journal (kindProducerIDs), which
-// encodeEvents writes, so it has no eventKind and encodes nothing itself.
+// producerIDsAllocated is the event that reserves all producer ids below its value. Unlike other events, it is stored in the journal under its own
+// tag, kindProducerIDs, by encodeEvents. Its methods kind and encode therefore do nothing.
 type producerIDsAllocated int64
 
 func (ids producerIDsAllocated) apply(s *state)    { s.producerIDs = max(s.producerIDs, int64(ids)) }
@@ -45,7 +45,8 @@ type startMoved struct {
 	start     int64
 }
 
-// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (timedEvent).
+// apply moves the start offset, and marks log.History as incomplete up to this point. It is called only for journal entries from a release that
+// kept no history of such moves. Newer releases wrap the move in a timedEvent.
 func (m startMoved) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	m.move(s)
@@ -67,9 +68,9 @@ func (m startMoved) encode(e *encoder) {
 	e.int(m.start)
 }
 
-// abortedForgotten removes the aborted transactions of a partition whose markers are below an offset, because compaction has removed their
-// records. The event occurs only in the journals of earlier releases. This release does not write it, because each member compacts and
-// drops them on its own.
+// abortedForgotten removes the aborted transactions of a partition whose markers are below an offset, because compaction has removed their records.
+// Only the journals of earlier releases contain this event. This release applies it without writing it to the journal, because each cluster member
+// compacts on its own.
 type abortedForgotten struct {
 	partition log.Partition
 	below     int64

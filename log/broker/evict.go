@@ -11,10 +11,11 @@ import (
 // Clients choose transactional ids freely, so their number is limited. At the limit, a new id evicts the ids that have been idle longest.
 // The eviction is an event, a change of state that is written to the journal, so every member and every replay forgets the same ids.
 
-// One in evictedShare of the idle transactional ids is evicted at a time, because choosing them sorts them all.
+// evictedShare is the divisor for an eviction: one twentieth of the idle transactional ids is evicted at once, because choosing any requires
+// sorting them all.
 const evictedShare = 20
 
-// txnsEvicted forgets idle transactional ids before they expire. It names them by their producers.
+// txnsEvicted is the event that forgets idle transactional ids before they expire. It lists the producer id of each.
 type txnsEvicted []int64
 
 func (txnsEvicted) kind() eventKind { return eventEvicted }

@@ -26,23 +26,25 @@ type parsedRecords struct {
 	expect []recordExpect
 }
 
-// recordKey is the key of a record, by the record's distance from the first offset of its log.PartitionBatch.
+// recordKey is the key of a record. delta is the record's offset relative to the first offset of its log.PartitionBatch.
 type recordKey struct {
 	delta int32
 	name  keys.Name
 }
 
-// recordExpect is a condition in the headers of a record.
+// recordExpect is a condition in a record's headers. want is the offset that the record must get or, if key is set, the offset at which the last
+// record with that key must be.
 type recordExpect struct {
 	delta int32
-	key   []byte // nil for a condition on the next offset
+	key   []byte // nil for a condition on the record's own offset
 	want  int64
-	// partition is the partition that want refers to, or -1 for any.
+	// partition is the partition of the offset in the field want, or -1 for any partition.
 	partition int32
 }
 
-// readKeys sets pt.read to the keys and conditions of the records in batches, if their topic has a key index or allows conditions. indexed
-// asks for the keys even if the topic has turned its index off, because the index is dropped only later.
+// readKeys decodes the records in batches, and stores their keys and the conditions in their headers in pt.read. It does nothing unless the topic
+// has a key index or allows conditional appends. The parameter indexed asks for the keys even if the topic has turned its key index off, because
+// the index itself is dropped only later.
 func (pt *batchInfo) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	conditional := t.Enabled(log.ConfigConditional)
 	indexed = indexed || t.Enabled(log.ConfigKeyIndex)
@@ -122,8 +124,9 @@ func parseExpected(text string) (partition int32, offset int64, err error) {
 	return partition, offset, err
 }
 
-// prepareConditions does the slow work of checking conditions before the sequencer's lock is taken. It reads the records of topics that need it, waits
-// for the key indexes that the conditions name, and looks each key up once, so that the sequencer's own lookup hits the cache.
+// prepareConditions does the slow part of checking a conditional append before the sequencer's lock is taken. It decodes the records of topics that
+// have a key index or allow conditions, and waits until the key indexes that the conditions need are built. It also looks each key up once, so that
+// the lookup under the lock hits the cache.
 func (b *Broker) prepareConditions(ctx context.Context, it *item, expect []log.Expect) error {
 	warm := func(p log.Partition, key []byte) error { return b.warmKey(ctx, p.Topic, keys.NameOf(key)) }
 	for i := range it.entry.Batches {
@@ -155,7 +158,7 @@ func (b *Broker) prepareConditions(ctx context.Context, it *item, expect []log.E
 	return nil
 }
 
-// partitionKey is a key of a partition.
+// partitionKey identifies a record key within one partition.
 type partitionKey struct {
 	partition log.Partition
 	name      keys.Name
@@ -165,10 +168,10 @@ type partitionKey struct {
 type unindexedKeys struct {
 	index   *keyIndex
 	flushed func() uint64 // sequence up to which the index has everything
-	// broker has the aborted transactions that are durable; the sequencer's state has the others.
+	// broker supplies the aborted transactions that are durable. The sequencer's state has those that are not durable yet.
 	broker  *Broker
 	entries map[partitionKey][]keys.Entry // oldest first
-	order   []pendingKey                  // one for each entry, in the order of the appends
+	order   []pendingKey                  // one element for each keys.Entry above, in the order of the appends
 }
 
 type pendingKey struct {
@@ -192,7 +195,7 @@ func (n *unindexedKeys) add(it *item) {
 				Sequence: it.entry.Position.Sequence})
 			n.order = append(n.order, pendingKey{it.entry.Position.Sequence, place})
 		}
-		it.parts[i].read = nil // the later stages do not need it
+		it.parts[i].read = nil // The decoded keys are freed, because nothing needs them once the append is ordered.
 	}
 	n.prune()
 }
@@ -212,7 +215,7 @@ func (n *unindexedKeys) prune() {
 		}
 	}
 	if n.order = n.order[i:]; len(n.order) == 0 {
-		n.order, n.entries = nil, nil // an idle log holds nothing
+		n.order, n.entries = nil, nil // The empty containers are freed, so that an idle log holds no memory for them.
 	}
 }
 
@@ -236,8 +239,9 @@ func (pt *batchInfo) transaction() int64 {
 	return -1
 }
 
-// newestFirst merges a key's pending entries, which are oldest first, with its entries in the index, and yields them newest first. An entry
-// may come twice. The index may have newer entries than pending, from appends that came while the topic's index was turned off.
+// newestFirst merges two lists of one key's records, and yields them newest first. pending has, oldest first, the records that may not be in the
+// key index yet, and index has those that are. A record may be yielded twice. The index may have newer records than pending, from appends that
+// arrived while the topic's key index was turned off.
 func newestFirst(pending []keys.Entry, index iter.Seq2[keys.Entry, error]) iter.Seq2[keys.Entry, error] {
 	return func(yield func(keys.Entry, error) bool) {
 		i := len(pending)
@@ -272,7 +276,8 @@ func (p *partitionState) hasAborted(e keys.Entry) bool {
 	return false
 }
 
-// checkExpectations checks the conditions of an append and of its records against everything ordered.
+// checkExpectations checks the conditions of an append, both those in expect and those in its records' headers, against every append that has been
+// ordered so far. Errors: Conflict, if a condition does not hold.
 func (q *sequencer) checkExpectations(o *topics.Overlay, it *item, expect []log.Expect) error {
 	var unmet []log.Unmet
 	for i, e := range expect {
@@ -313,7 +318,8 @@ func (it *item) transactionIn(topic log.TopicID) int64 {
 	return -1
 }
 
-// checkHeaders checks the conditions of records, each as if the records before it had been appended.
+// checkHeaders checks the conditions in the record headers of an append, and adds those that fail to unmet. Each record is checked as if the
+// earlier records of the same append had already been written.
 func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet) ([]log.Unmet, error) {
 	conditional := false
 	for i := range it.parts {
@@ -328,7 +334,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 		topic log.TopicID
 		name  keys.Name
 	}
-	// These are the partitions' next offsets and the keys' last records, as the earlier records of this append would leave them.
+	// The two maps track the effect of this append's earlier records: each partition's next offset, and each key's last record.
 	next, before := map[log.Partition]int64{}, map[topicKey]lastRecord{}
 	for i := range it.parts {
 		pb, read := &it.entry.Batches[i], it.parts[i].read
@@ -374,7 +380,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 	return unmet, nil
 }
 
-// pendingKeys returns the entries of a key that may not be in the index yet.
+// pendingKeys returns the places of a key's records that are ordered and may not be in the key index yet, oldest first.
 func (q *sequencer) pendingKeys(p log.Partition, name keys.Name) []keys.Entry {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -18,16 +18,17 @@ import (
 )
 
 const (
-	// flushBytes is how much the flusher writes to segments in one step, before it updates the durable stage and releases the budget.
+	// flushBytes is how much the flusher writes to segments in one step. After each step it releases the memory budget of the written appends.
 	flushBytes = 8 << 20
 	// flushInterval is how long small appends gather before they are written, so that a thousand appends to one partition become one write. The
 	// delay risks nothing, because they are already in the journal and in memory.
 	flushInterval = 20 * time.Millisecond
-	// diskFullRetryInterval is how often a full disk is tried again.
+	// diskFullRetryInterval is how often a write is retried while the disk is full.
 	diskFullRetryInterval = 250 * time.Millisecond
 )
 
-// checkpoint is a state to be saved once segments have everything up to its sequence.
+// checkpoint is a copy of the log's state as of the append with the given sequence. The flusher saves it once the segments have every append up to
+// that one. Recovery replays the journal from place.
 type checkpoint struct {
 	sequence uint64
 	state    *frozenState
@@ -37,15 +38,15 @@ type checkpoint struct {
 	waiters  []*waiter
 }
 
-// flusher is the last stage of an append. Its goroutine (run) copies durable entries from the tail in memory to the segments, the commit
-// index and the key index, without syncing them. It also saves the checkpoints, each a copy of the state that the committer has frozen
-// (freezeCheckpoint):
+// flusher is the last stage of an append. Its goroutine (run) copies durable appends from memory to the segments, the commit index (which locates
+// each append's batches) and the key index, without syncing them. It also saves checkpoints, each of which has a copy of the log's state at one
+// append (freezeCheckpoint):
 //
-//  1. It flushes exactly up to the checkpoint's sequence, so that the files have no later append.
-//  2. It syncs the files, and then writes a snapshot of the state with their sizes.
+//  1. It flushes exactly up to the checkpoint's append, so that the files have no later one.
+//  2. It syncs the files, and then writes a snapshot of the state with the files' sizes.
 //  3. It queues for removal the journal files, segments and dropped topics that the snapshot no longer needs.
 //
-// Compaction and others that replace files do so through a task (do), which runs between two steps of flushing.
+// Code that replaces files, such as compaction, passes a function to the method do, which runs it between two steps of flushing.
 type flusher struct {
 	opts             Options
 	dirs             directories
@@ -55,10 +56,10 @@ type flusher struct {
 	pins             *pins
 	keys             *keyIndex
 	removableThrough func() uint64                  // the sequence of the newest append that no pin needs
-	removable        func() map[log.Partition]int64 // the offset below which each partition's files may go
-	// release tells the journal of a durable checkpoint.
+	removable        func() map[log.Partition]int64 // the offset below which each partition's files may be deleted
+	// release tells the journal that a checkpoint is durable. It returns functions that delete the journal files which are no longer needed.
 	release func(*checkpoint) (remove []func() error)
-	// applied is the newest index that a member has applied.
+	// applied returns the Raft index of the newest entry that this cluster member has applied.
 	applied func() uint64
 	wake    chan struct{}
 	// removalFailure is the last error in the current pass of removeLoop, whose goroutine alone uses it.
@@ -66,23 +67,24 @@ type flusher struct {
 	// removing has capacity 1, and wakes removeLoop when mu.toRemove has grown.
 	removing chan struct{}
 
-	// working guards the fields from here to obsolete. The committer holds it while it writes large batches (once.go).
+	// working guards the fields from here through obsolete. The flusher holds it for each step. The committer holds it while it writes large
+	// batches directly to their segments (once.go).
 	working sync.Mutex
 	stores  map[log.Partition]*segment.Store
 	touched map[log.Partition]*segment.Store // the stores that the next flush must visit
-	// unclaimed has the partition directories that recovery has found without a store. Their first batches came after the snapshot.
+	// unclaimed has the partition directories that recovery has found on disk but not in the snapshot. Their first batches came after the snapshot.
 	unclaimed map[string]bool
 	newDirs   bool // a partition's directory was created, and its parent is not synced yet
-	// wantsReferenceVersion asks for snapshots of referenceVersion, which keeps out releases that cannot read a journal with references to segments
-	// (once.go). hasReferenceVersion says that the last snapshot has that version.
+	// wantsReferenceVersion makes the next snapshots use the format referenceVersion. Older releases refuse that format, which keeps them from
+	// opening a journal whose entries refer to batches in segments (once.go). hasReferenceVersion is set if the last snapshot has that format.
 	wantsReferenceVersion, hasReferenceVersion bool
-	snapshotNumber                             uint64        // of the last snapshot
-	appended                                   uint64        // sequence up to which entries were handed to stores and index
-	refs                                       []commits.Ref // the batches of the next entry that are already in stores, for a retry
+	snapshotNumber                             uint64        // the number of the last saved snapshot
+	appended                                   uint64        // the last sequence that was added to segments and commit index
+	refs                                       []commits.Ref // the current append's batches that are already written, for a retry
 	keyBatch                                   *keys.Batch   // nil if there are no keys to add
 	keyIter                                    record.Iterator
 	topicSettings                              map[log.TopicID]flushSettings
-	settingsVersion                            uint64 // state.topicsVersion at which topicSettings was made
+	settingsVersion                            uint64 // state.topicsVersion when topicSettings was computed
 	finalCheckpoint                            func() *checkpoint
 	// obsolete has the functions that delete files which the next snapshot no longer names. They run once that snapshot is durable.
 	obsolete []func() error
@@ -93,7 +95,7 @@ type flusher struct {
 		sync.Mutex
 		tasks       []task
 		checkpoints []*checkpoint
-		waiters     []*waiter // for the next checkpoint that the committer begins
+		waiters     []*waiter // callers that wait for the next checkpoint to begin
 		cleaned     map[log.Partition]compactionProgress
 		toRemove    []func() error
 		ended       bool
@@ -108,9 +110,10 @@ func (f *flusher) poke() {
 	}
 }
 
+// queueCheckpoint asks the flusher to save c once it has flushed all of c's appends.
 func (f *flusher) queueCheckpoint(c *checkpoint) {
 	f.mu.Lock()
-	// The flusher may be saving the first checkpoint in the queue. The new checkpoint replaces a second one.
+	// The queue holds at most two checkpoints. The flusher may be saving the first, so c replaces only the second, and takes over its waiters.
 	if n := len(f.mu.checkpoints); n > 1 {
 		c.waiters = append(c.waiters, f.mu.checkpoints[n-1].waiters...)
 		f.mu.checkpoints = f.mu.checkpoints[:n-1]
@@ -120,7 +123,7 @@ func (f *flusher) queueCheckpoint(c *checkpoint) {
 	f.poke()
 }
 
-// finish makes run return once everything is flushed. If clean is set, run saves a last checkpoint first.
+// finish makes the flusher's goroutine end once everything is flushed. If the parameter clean is set, the goroutine saves a last checkpoint first.
 func (f *flusher) finish(clean bool) {
 	f.mu.Lock()
 	f.mu.ended, f.mu.clean = true, clean
@@ -143,7 +146,8 @@ type task struct {
 	done chan error
 }
 
-// do runs work on the flusher's goroutine between two pieces of flushing, and waits for it.
+// do runs the function work on the flusher's goroutine between two steps of flushing, and waits for its result. If ctx ends first, work may still
+// run.
 func (f *flusher) do(ctx context.Context, work func() error) error {
 	t := task{work, make(chan error, 1)}
 	f.mu.Lock()
@@ -174,8 +178,8 @@ func (f *flusher) runTasks() {
 	}
 }
 
-// replace puts a rewritten segment in the place of the segments that it was made from. ok is false, and the new file is discarded, if the
-// store no longer has those segments or wanted returns false.
+// replace puts the rewritten segment r in the place of the segments that it was made from. The parameter cleaned is the offset up to which the
+// partition is then compacted. If the store no longer has the old segments, or the function wanted returns false, r is discarded and ok is false.
 func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.Rewritten, cleaned int64, wanted func() bool) (ok bool, err error) {
 	replaced := false
 	err = f.do(ctx, func() error {
@@ -191,12 +195,12 @@ func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.
 		return nil
 	})
 	if err != nil {
-		return false, err // if ctx has ended, the task may still run, so replaced must not be read
+		return false, err // If ctx has ended, the function above may still run, so reading the variable replaced would be a data race.
 	}
 	return replaced, nil
 }
 
-// replaceCommitFiles replaces files of the commit index by t, which lacks the appends whose records are all gone.
+// replaceCommitFiles replaces files of the commit index with the rewritten file t, which omits the appends whose records are all gone.
 func (f *flusher) replaceCommitFiles(ctx context.Context, t *commits.Thinned) error {
 	return f.do(ctx, func() error {
 		f.obsolete = append(f.obsolete, f.commits.Replace(t).Remove)
@@ -228,9 +232,9 @@ func (f *flusher) run() error {
 				return err
 			}
 			if ended {
-				return nil // the journal has everything
+				return nil // The log may stop without flushing, because recovery replays the rest from the journal.
 			}
-			if vfs.NoDescriptors(err) { // segments may hold all descriptors, and sync closes their idle files
+			if vfs.NoDescriptors(err) { // Segments may be using all file descriptors, and f.sync closes their idle files.
 				if err := f.runLocked(func() error { return f.sync(nil) }); err != nil && !isOutOfResources(err) {
 					return err
 				}
@@ -245,7 +249,8 @@ func (f *flusher) run() error {
 		}
 		if ended {
 			if clean {
-				f.wantsReferenceVersion = false // No journal entry follows this snapshot, so none can refer to a segment.
+				// No journal entry follows the last snapshot, so none can refer to a segment, and older releases may open the log.
+				f.wantsReferenceVersion = false
 				err := f.save(f.finalCheckpoint())
 				if err != nil && isOutOfResources(err) {
 					err = nil
@@ -264,11 +269,12 @@ func (f *flusher) hasWork() bool {
 	return c != nil || len(f.durable.unflushed(1)) > 0
 }
 
-// step flushes up to flushBytes of entries, but none after the next checkpoint. It saves that checkpoint when it has reached it.
+// step writes up to flushBytes of durable appends to the segments, but none that is newer than the next queued checkpoint. It saves that checkpoint
+// once all of the checkpoint's appends are written.
 func (f *flusher) step() error {
 	entries := f.durable.unflushed(flushBytes)
-	// The checkpoint is fetched after the entries. A checkpoint whose state precedes one of the entries is then certain to be seen, so its
-	// files will not get that entry.
+	// The queue of checkpoints is read after the appends. A checkpoint that is older than one of these appends is then certain to be seen, so the
+	// newer append can be kept out of its files.
 	c, _, _ := f.nextCheckpoint()
 	if c != nil {
 		n := sort.Search(len(entries), func(i int) bool { return entries[i].entry.Position.Sequence > c.sequence })
@@ -318,7 +324,8 @@ func (f *flusher) write(entries []tailEntry) error {
 	return nil
 }
 
-// add appends the batches of one entry to their stores, and then the entry to the commit index. A retry skips the batches in f.refs.
+// add appends the batches of one append to their partitions' segments, and then records the append in the commit index. A retry after an error
+// skips the batches that are already written, which f.refs lists.
 func (f *flusher) add(t *tailEntry) error {
 	e := &t.entry
 	for i := len(f.refs); i < len(e.Batches); i++ {
@@ -345,7 +352,7 @@ func (f *flusher) add(t *tailEntry) error {
 	})
 }
 
-// segmentBatch describes batch i of an append.
+// segmentBatch returns batch i of an append in the form that segment.Store takes, with its topic's limits on the size and age of a segment.
 func (f *flusher) segmentBatch(e *log.Entry, parts []batchInfo, i int) segment.Batch {
 	pb, pt := &e.Batches[i], &parts[i]
 	settings := f.topicSettings[pb.Partition.Topic]
@@ -365,7 +372,8 @@ func (f *flusher) addKeys(pb *log.PartitionBatch, sequence uint64) error {
 	return addKeys(f.keyBatch, pb.Partition, pb.Batch, sequence, &f.keyIter)
 }
 
-// flush lets readers see what was written, the segments before the indexes that point into them.
+// flush writes out the buffers of the key index, the segments and the commit index, so that readers see their contents. The commit index comes
+// last, because it points into the segments.
 func (f *flusher) flush() error {
 	if b := f.keyBatch; b != nil {
 		f.keyBatch = nil
@@ -411,7 +419,8 @@ func (f *flusher) adopt(p log.Partition, s *segment.Store) {
 	f.durable.viewLocked(p).store = s
 }
 
-// sync makes the flushed bytes of all segments durable, except for the topics in gone, and closes the files that nobody reads.
+// sync makes the flushed bytes of all segments durable, except for the dropped topics that the map gone names. It also closes the files that nobody
+// reads.
 func (f *flusher) sync(gone map[log.TopicID]bool) error {
 	for p, store := range f.stores {
 		if !gone[p.Topic] && store.Dirty() {
@@ -480,9 +489,9 @@ func (f *flusher) save(c *checkpoint) error {
 
 // compactionProgress is how far a partition is compacted according to a saved snapshot, so that a restart cannot undo it.
 type compactionProgress struct {
-	// Neither the segments nor the key index has a record of an aborted transaction that ended before the offset below.
+	// below is an offset. No record of an aborted transaction that ended before it remains in the segments or the key index.
 	below int64
-	keys  *partitionKeyIndex // the key index to which that applies, or nil
+	keys  *partitionKeyIndex // the key index for which that holds, or nil if the partition has none
 }
 
 // noteCleaned records how far each partition is compacted according to the snapshot that was just saved.

@@ -9,11 +9,11 @@ import (
 // A partition's list of aborted transactions (aborted.go) would grow without bound. This file drops, or "forgets", the transactions whose
 // records compaction or retention has removed, and decides below which offset a partition's files may be removed.
 
-// dropCompactedAborted drops the aborted transactions of which compaction has left no record, as Kafka's cleaner drops them from the transaction index.
-// That is safe only if no reader can see those records again:
-//   - A new reader cannot, because the entries in memory begin after them.
-//   - A reader after a restart cannot, because a snapshot names the compacted segments and the trimmed key index.
-//   - A read in progress can, but it called log.Log.Aborted first and still has the old list.
+// dropCompactedAborted forgets the aborted transactions whose records compaction has all removed, as Kafka's cleaner drops them from the
+// transaction index. That is safe only if no reader can take those records for committed ones:
+//   - A new reader cannot see them, because the batches that are cached in memory begin after them.
+//   - A reader after a restart cannot see them, because a durable snapshot names the compacted segments and the trimmed key index.
+//   - A read in progress can see them, but it has called log.Log.Aborted first, and so still has the old list.
 func (c *cleaner) dropCompactedAborted() error {
 	b := c.broker
 	for p, one := range b.flusher.cleanedTo() {
@@ -22,17 +22,18 @@ func (c *cleaner) dropCompactedAborted() error {
 		if err != nil {
 			return err
 		}
-		// A key index that was created after the snapshot may have indexed their records from memory.
+		// The key index must be the one that the last snapshot has. An index that was created since may have got the aborted records from memory.
 		if _, present := b.keys.get(p); len(known) > 0 && known[0].Last < below && present == one.keys {
 			b.durable.forgetAborted(p, below)
-			b.requestCheckpoint() // the checkpoint removes them from the disk
+			b.requestCheckpoint() // The checkpoint removes the forgotten transactions from the disk.
 		}
 	}
 	return nil
 }
 
-// dropExpiredAborted drops a cluster member's aborted transactions from their list once they lie below a start offset that its readers have
-// passed. A single node does not need it, because it drops them as soon as a start offset moves.
+// dropExpiredAborted forgets a cluster member's aborted transactions once they lie below their partition's start offset, and the member's own
+// readers have passed the moment at which that offset moved. A single node does not need this, because it forgets them as soon as a start offset
+// moves.
 func (c *cleaner) dropExpiredAborted() {
 	b := c.broker
 	for p, start := range b.startsAtLowestPin() {
@@ -43,9 +44,10 @@ func (c *cleaner) dropExpiredAborted() {
 	}
 }
 
-// startsAtLowestPin returns the offset below which each partition's files may go. On a single node that is its start. On a cluster member it is
-// the start that the partition had at the lowest pin, not counting backups. The leader moves the start without regard to this member's
-// readers, which may lag, and a relation that was declared before the move still reads the records below it.
+// startsAtLowestPin returns the offset below which no reader needs each partition's records. On a single node that is the partition's start offset.
+// On a cluster member it is the start offset as of the lowest Position that a reader other than a backup has pinned. The leader moves start offsets
+// without regard to this member's readers, which may lag. A table or stream that was declared before a move still reads the records below the new
+// start.
 func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 	pin, pinned := b.pins.lowestExceptBackups()
 	d := b.durable
@@ -60,7 +62,8 @@ func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 	if b.member == nil || !pinned {
 		return starts
 	}
-	// Undo the moves after the pin, newest first. ahead has the partitions whose last move before the pin is still to be found.
+	// The loop undoes the moves of start offsets that came after the pin, newest first. The map ahead has the partitions whose last move before the
+	// pin is still to be found.
 	ahead := map[log.Partition]bool{}
 	for _, m := range slices.Backward(d.mu.state.history.Moves) {
 		switch {
@@ -77,8 +80,8 @@ func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 	return starts
 }
 
-// removableBelow returns the offset below which each partition's files may be removed. On a cluster member that is no further than
-// dropExpiredAborted has come, because it must first copy the aborted transactions into the key index.
+// removableBelow returns the offset below which each partition's files may be removed. On a cluster member that offset stays at or below the point
+// up to which dropExpiredAborted has run, because that function must first copy the aborted transactions into the key index.
 func (b *Broker) removableBelow() map[log.Partition]int64 {
 	starts := b.startsAtLowestPin()
 	if b.member != nil {

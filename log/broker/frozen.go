@@ -7,17 +7,17 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// frozenState is a copy-on-write copy of the log's state, for a checkpoint. It is taken under durable.mu, which all readers and writers need.
+// frozenState is a copy-on-write copy of the log's state, for a checkpoint. It is taken under durable.mu, a lock that all readers and writers need.
 // It is encoded later, without that lock, because encoding takes half a second with 100,000 producers.
 type frozenState struct {
 	head       []byte // the encoded fields that precede the partitions
 	partitions []frozenPartition
 	ongoing    []byte // the ongoing transactions, encoded
 	idle       []*txn // transactional ids without an ongoing transaction
-	txns       int    // the number of ongoing and idle ids
+	txns       int    // the number of all transactional ids, ongoing and idle
 	properties *log.Properties
 	history    log.History
-	encoded    []byte // the result of encode, which then replaces all other fields
+	encoded    []byte // the cached result of encode, which clears all other fields
 }
 
 type frozenPartition struct {
@@ -25,7 +25,8 @@ type frozenPartition struct {
 	state partitionState
 }
 
-// freeze takes a snapshot of the state. The partitions' maps are shared until they change: see partitionState.unshareMaps.
+// freeze returns a copy-on-write copy of the state. The copy shares each partition's maps until partitionState.unshareMaps copies them before a
+// change.
 func (s *state) freeze() *frozenState {
 	var head, ongoing encoder
 	s.encodeHead(&head)
@@ -68,7 +69,7 @@ func (s *state) clone() *state {
 	return c
 }
 
-// encode returns the bytes that a snapshot has of the state.
+// encode returns the state in the form that a snapshot file stores. It caches the result, and frees the other fields of f.
 func (f *frozenState) encode() []byte {
 	if f.encoded != nil {
 		return f.encoded

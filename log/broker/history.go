@@ -16,7 +16,7 @@ type timedEvent struct {
 	change event
 }
 
-// timestampEvents wraps the events that belong in the history.
+// timestampEvents wraps in a timedEvent, in place, each event that changes a start offset or a property, so that log.History records the change.
 func timestampEvents(events []event, now int64) {
 	for i, ev := range events {
 		if k := ev.kind(); k == eventStart || k == eventProperties {
@@ -60,15 +60,15 @@ func decodeTimedEvent(d *decoder) timedEvent {
 
 func (s *state) stamp(ns int64) log.Stamp { return log.Stamp{After: s.sequence, Time: unixNano(ns)} }
 
-// noteResumed records the current commit time in the last restore (log.Fork), if this is the first append after it.
+// noteResumed records the commit time of the first append after a restore, in that restore's log.Fork. It does nothing for any other append.
 func (s *state) noteResumed() {
 	if n := len(s.history.Forks); n > 0 && s.history.Forks[n-1].Resumed.IsZero() {
-		s.history.Forks = slices.Clone(s.history.Forks) // readers may hold the list
+		s.history.Forks = slices.Clone(s.history.Forks) // The list is copied before it is changed, because readers may hold it.
 		s.history.Forks[n-1].Resumed = unixNano(s.time)
 	}
 }
 
-// History: see log.Log.
+// History implements log.Log. It returns the durable changes that are not appends: those of properties and start offsets, and the restores.
 func (b *Broker) History() log.History {
 	jump := b.ClockJump()
 	b.durable.mu.RLock()
@@ -78,7 +78,7 @@ func (b *Broker) History() log.History {
 	return h
 }
 
-// time writes the zero time as 0.
+// time encodes t as Unix nanoseconds, and the zero Time as 0.
 func (e *encoder) time(t time.Time) {
 	if t.IsZero() {
 		e.int(0)

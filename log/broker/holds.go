@@ -11,19 +11,20 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// A hold is a pin that keeps the log after a backup, so that the next backup into the same repository leaves no gap. A repository that is no
-// longer used must not fill the disk, so the cleaner bounds each hold by age and size (enforceHoldLimits). In a cluster, holds are replicated as
-// events.
+// A hold is a pin that keeps the appends after a backup from being removed, so that the next backup into the same repository leaves no gap. A
+// repository that is no longer used must not fill the disk, so enforceHoldLimits releases holds that exceed an age or a size. In a cluster, the
+// leader writes each change of a hold to the journal (holdChanged), so that all members have the same holds.
 
 const (
 	defaultHoldLimit = 8 * 24 * time.Hour
-	// A hold is released when it keeps more than 1/holdShare of the volume, or more than the volume has free.
+	// holdShare limits the space that the log keeps for a backup. The backup's pin is released when the data that it keeps exceeds 1/holdShare of
+	// the volume, or the volume's free space.
 	holdShare = 4
 )
 
 var _ log.Holder = (*Broker)(nil)
 
-// Release: see log.Holder.
+// Release implements log.Holder. It durably stops keeping appends for the next backup into a repository.
 func (b *Broker) Release(ctx context.Context, repo string) error {
 	if _, held := b.pins.all()[log.HoldPrefix+repo]; !held {
 		return errs.New(errs.NotFound, "the log holds nothing for %s", repo).WithHint("`miracledb backup holds` lists the repositories.")
@@ -35,7 +36,7 @@ func (b *Broker) Release(ctx context.Context, repo string) error {
 	return b.Checkpoint(ctx)
 }
 
-// Holds: see log.Holder.
+// Holds implements log.Holder. It lists the backup repositories for which the log keeps appends, sorted by name.
 func (b *Broker) Holds() (holds []log.Hold) {
 	pins := b.pins.all()
 	for _, holder := range slices.Sorted(maps.Keys(pins)) {
@@ -74,8 +75,8 @@ func (b *Broker) enforceHoldLimits() {
 	}
 }
 
-// holdChanged sets or releases a backup's hold on every member, so that the next backup leaves no gap on whichever member it runs. Pins are
-// not part of the state, so pins.applyHoldEvent applies the event.
+// holdChanged is the event that sets or releases a backup's pin on every cluster member, so that the next backup leaves no gap on whichever member
+// it runs. Pins are kept outside the type state, so the method apply does nothing, and pins.applyHoldEvent applies the event.
 type holdChanged struct {
 	holder   string
 	at       log.Position
@@ -107,11 +108,11 @@ func (p *pins) applyHoldEvent(ev event) {
 
 const (
 	holdMethod = "log.hold"
-	// holdTimeout is how long a change of a hold waits for a leader.
+	// holdTimeout is how long a cluster member waits for a leader to record the change of a backup's pin.
 	holdTimeout = 15 * time.Second
 )
 
-// changeHold has the leader log the change of a backup's pin, and returns once this member has applied it.
+// changeHold asks the leader to write the change of a backup's pin to the journal, and returns once this member has applied that change.
 func (m *member) changeHold(ctx context.Context, h holdChanged) error {
 	ctx, cancel := context.WithTimeout(ctx, holdTimeout)
 	defer cancel()

@@ -10,19 +10,20 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// item is the unit that passes from the sequencer through the committer to the durable stage: an append, some events (other changes of the
+// item is the unit that the log orders, writes to the journal and then shows to readers. It has an append, or some events (other changes of the
 // log's state), or both.
 type item struct {
 	entry log.Entry
 	parts []batchInfo // one per batch of entry
-	// topics are the changes of topics that the append's records in the catalog topic make.
+	// topics are the creations, changes and drops of topics that the append makes through its records in the catalog topic.
 	topics []log.TopicRecord
-	// events take effect with the append, or alone; encoded is their form in the journal.
+	// events are state changes that take effect together with the append, if there is one. encoded is their form in the journal.
 	events  []event
 	encoded []byte
-	join    bool // transactional batches may join their transactions unannounced
+	join    bool // a batch may add its partition to its transaction without AddPartitionsToTxn (KIP-890)
 	bulk    bool // The append is a piece of a log.Bulk, which is too large for memory.
-	// restored is set for an entry of a backup. One from a Kafka cluster may have several batches of a transaction in a partition.
+	// restored is set for an append from a backup. It may have several batches of one producer for a partition, because a backup of an external
+	// Kafka cluster can contain such appends.
 	restored bool
 	size     int64
 	largest  int // bytes of the largest record batch
@@ -38,9 +39,10 @@ type batchInfo struct {
 	read          *parsedRecords // nil if the records' keys and headers are not needed
 	// checked says that maxTimestamp is known to match the records. Earlier releases stored the client's claim without a check.
 	checked bool
-	// fromZero marks a restored first batch whose partition starts at offset 0.
+	// fromZero is set for the first restored batch of a partition whose start offset stays 0, even if the batch begins at a higher offset.
 	fromZero bool
-	// written is where the batch is durable in its segment, or nil: see once.go.
+	// written is the batch's place in its segment, if the batch was synced there instead of being copied into the journal (once.go). Otherwise it
+	// is nil.
 	written *segment.Place
 }
 
@@ -48,7 +50,7 @@ type batchInfo struct {
 type producerBatch struct {
 	id          int64
 	epoch       int16
-	first, last int32 // sequences
+	first, last int32 // the sequence numbers of its first and last record
 }
 
 // newEvents returns an item that has only events.
@@ -103,13 +105,13 @@ func recoverItem(e log.Entry) (*item, error) {
 	return it, nil
 }
 
-// validateProduced and skipValidation are the validations that inspectBatch can apply. A newly produced batch must have a record at every
-// offset. A batch that was stored or filtered before may have lost records, and is not validated.
+// validateProduced and skipValidation are the two validations that inspectBatch can apply. validateProduced is for a newly produced batch, which
+// must have a record at every offset. skipValidation is for a batch that was stored or filtered before, and so may have lost records.
 func validateProduced(b *record.Batch) error { return b.ValidateProduced() }
 func skipValidation(*record.Batch) error     { return nil }
 
-// inspectBatch parses the record batches of it.entry.Batches[i], and fills in that element's Records and it.parts[i]. It adds their bytes to
-// it.size, and any changes of topics to it.topics.
+// inspectBatch parses and validates the record batches in it.entry.Batches[i]. It sets that element's field Records, and fills in it.parts[i]. It
+// also adds the batches' size to it.size, and any changes of topics that they make to it.topics.
 func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, error), validate func(*record.Batch) error) error {
 	pb, pt := &it.entry.Batches[i], &it.parts[i]
 	pt.producer.id = -1
@@ -154,7 +156,8 @@ func (it *item) inspectBatch(i int, parse func([]byte) (record.Batch, []byte, er
 	return nil
 }
 
-// assignPosition assigns the item its offsets, Position and time, and writes offsets, leader epoch and any LogAppendTime into its batches.
+// assignPosition assigns the append its Position, commit time and offsets. It writes the offsets and the leader epoch into the batches' headers,
+// and also the commit time if the topic uses LogAppendTime.
 func (it *item) assignPosition(s *state, now int64) {
 	it.entry.Position = log.Position{Epoch: s.epoch, Sequence: s.sequence + 1}
 	it.entry.Time = time.Unix(0, now).UTC()

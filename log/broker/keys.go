@@ -21,7 +21,7 @@ import (
 const (
 	// keyBatchBytes is the size in bytes at which a batch of entries is committed while an index is built.
 	keyBatchBytes = 1 << 20
-	// keyIndexTimeout is how long an append that names keys waits for the index of its topic to be built.
+	// keyIndexTimeout is how long a conditional append or a lookup by key waits for a partition's key index to be built.
 	keyIndexTimeout = 5 * time.Second
 )
 
@@ -35,7 +35,7 @@ type keyIndex struct {
 		sync.RWMutex
 		index      *keys.Index
 		partitions map[log.Partition]*partitionKeyIndex
-		work       chan struct{} // capacity 1: there is something to build
+		work       chan struct{} // capacity 1: tells buildKeys that a partition needs its index built
 		failed     error         // the error of the last attempt to build
 	}
 }
@@ -99,7 +99,8 @@ func (k *keyIndex) open() error {
 	return nil
 }
 
-// recover opens the index at startup. An indexed partition that the files do not know has lost its index, and is scheduled for a rebuild.
+// recover opens the key index at startup. If a partition's topic enables the index but the index files do not know the partition, its index was
+// lost, and a rebuild is scheduled.
 func (k *keyIndex) recover(s *state) error {
 	indexed := map[log.Partition]*partitionState{}
 	for p, ps := range s.partitions {
@@ -125,7 +126,8 @@ func (k *keyIndex) recover(s *state) error {
 	return nil
 }
 
-// beginLocked registers a partition whose index must be built, and wakes buildKeys.
+// beginLocked registers a partition whose key index must be built, and wakes buildKeys. The parameter lost is set if an earlier index was lost
+// after records had expired, so that the new index will lack their keys.
 func (k *keyIndex) beginLocked(p log.Partition, lost bool) error {
 	if err := k.mu.index.Begin(p, lost); err != nil {
 		return err
@@ -195,7 +197,8 @@ func (k *keyIndex) unbuiltPartitions() map[log.Partition]*partitionKeyIndex {
 	return out
 }
 
-// sync makes the index durable, and returns, for each fully indexed partition, up to which offsets the entries of removed records are gone.
+// sync makes the key index durable. For each partition whose index is complete, it returns the start and clean offsets up to which the entries of
+// removed records have been trimmed.
 func (k *keyIndex) sync() (map[log.Partition]keys.Mark, error) {
 	x, _ := k.get(log.Partition{})
 	if x == nil {
@@ -224,7 +227,7 @@ func (k *keyIndex) close() error {
 	return nil
 }
 
-// addKeys adds the keys of whole record batches to b. Batches that do not decode have none.
+// addKeys adds to b the keys of all records in batches, which holds whole Kafka record batches. A batch that cannot be decoded adds no keys.
 func addKeys(b *keys.Batch, p log.Partition, batches []byte, sequence uint64, it *record.Iterator) error {
 	for h, err := range record.Batches(batches) {
 		if err != nil {
@@ -261,7 +264,7 @@ func (b *Broker) buildKeys(ctx context.Context) {
 				return
 			}
 			b.keys.mu.Lock()
-			b.keys.mu.failed = err // tried again with the next tick
+			b.keys.mu.failed = err // A failed build is retried at the ticker's next tick.
 			b.keys.mu.Unlock()
 		}
 		select {
@@ -274,15 +277,16 @@ func (b *Broker) buildKeys(ctx context.Context) {
 	}
 }
 
-// buildPartition adds the keys of the records that are durable when it starts. The flusher adds later records as it writes them,
-// and until then the sequencer has their keys.
+// buildPartition adds to the key index the records of a partition that are durable when the build starts. The flusher adds later records as it
+// writes them to segments. Until then, the sequencer holds their keys in memory.
 func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *partitionKeyIndex) error {
 	x, _ := b.keys.get(p)
 	bounds, err := b.Bounds(p)
 	if err != nil {
-		return nil // dropped
+		return nil // The partition was dropped.
 	}
-	// Wait until the records are in segments, because a copy of the index (Link) must have no entry that its snapshot's segments lack.
+	// The build waits until the records are in segments. Otherwise a copy of the log (Broker.Link) could have index entries for records that its
+	// segments lack.
 	durable := b.End().Sequence
 	for bounds.Start < bounds.End && b.durable.flushedTo() < durable {
 		clock.Sleep(ctx, flushInterval)
@@ -295,7 +299,8 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *parti
 	r := record.NewReader(b, p, bounds.Start, bounds.End)
 	for r.Next(ctx) {
 		at, err := r.Position()
-		if err == nil || errors.Is(err, log.ErrOffsetOutOfRange) { // it has just expired
+		// ErrOffsetOutOfRange means that the record has just expired. Its key is still indexed.
+		if err == nil || errors.Is(err, log.ErrOffsetOutOfRange) {
 			err = addKeys(batch, p, r.Batch().Bytes, at.Sequence, &it)
 		}
 		if err == nil && batch.Size() >= keyBatchBytes {
@@ -325,8 +330,8 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *parti
 	return nil
 }
 
-// trimKeys removes the entries of records that retention or compaction has removed. It skips a partition until the offsets that were
-// removed or compacted since its last trim exceed half of the offsets that are not compacted yet.
+// trimKeys removes from the key index the entries of records that retention or compaction has removed. It trims a partition only when enough has
+// changed: since its last trim, its start and clean offsets together must have advanced by more than half the length of its uncompacted part.
 func (b *Broker) trimKeys(ctx context.Context) {
 	b.keys.mu.RLock()
 	x, partitions := b.keys.mu.index, make(map[log.Partition]*partitionKeyIndex, len(b.keys.mu.partitions))
@@ -345,7 +350,7 @@ func (b *Broker) trimKeys(ctx context.Context) {
 			continue
 		}
 		if b.durable.openBelow(p, bounds.Start) {
-			continue // the transaction may still abort, and earlier records would then be the last of their keys
+			continue // The open transaction may still abort, and the entries to be trimmed would then be the last of their keys.
 		}
 		topic, _ := b.TopicByID(p.Topic)
 		rows, known := b.opts.Rows(ctx, topic)
@@ -364,13 +369,14 @@ func (b *Broker) trimKeys(ctx context.Context) {
 			return !undone, err
 		}
 		isCompactedByKey := rows == nil
-		if x.Trim(p, bounds.Start, bounds.Clean, isCompactedByKey, isEffective, ctx.Err) == nil { // after an error the next tick retries
+		// After an error the mark stays, so the next call of trimKeys tries again.
+		if x.Trim(p, bounds.Start, bounds.Clean, isCompactedByKey, isEffective, ctx.Err) == nil {
 			one.mark = keys.Mark{Start: bounds.Start, Clean: bounds.Clean}
 		}
 	}
 }
 
-// await waits until the index of a partition is built. Errors: Invalid (it has none), Unavailable.
+// await waits until the key index of a partition is built. Errors: Unavailable (after keyIndexTimeout), Canceled.
 func (k *keyIndex) await(ctx context.Context, p log.Partition) (*keys.Index, error) {
 	timeout := time.NewTimer(keyIndexTimeout)
 	defer timeout.Stop()
@@ -387,7 +393,7 @@ func (k *keyIndex) await(ctx context.Context, p log.Partition) (*keys.Index, err
 		}
 		select {
 		case <-built:
-		case <-poll.C: // the flusher may not have registered the partition yet
+		case <-poll.C: // The flusher may not have registered the partition yet, and there is then no channel to wait on.
 		case <-ctx.Done():
 			return nil, errs.New(errs.Canceled, "waiting for the key index: %w", ctx.Err())
 		case <-timeout.C:
@@ -405,7 +411,8 @@ func noKeyIndex(topic string) error {
 	return errs.New(errs.Invalid, "topic %s has no key index", topic).WithHint("Set the topic's %s=true.", log.ConfigKeyIndex)
 }
 
-// KeyOffsets: see log.KeyReader.
+// KeyOffsets implements log.KeyReader. It returns the offsets of up to n committed records with a key, newest first. They are less than the
+// parameter below, unless that is negative.
 func (b *Broker) KeyOffsets(ctx context.Context, p log.Partition, key []byte, below int64, n int) ([]int64, error) {
 	topic, ok := b.TopicByID(p.Topic)
 	switch {
@@ -421,8 +428,8 @@ func (b *Broker) KeyOffsets(ctx context.Context, p log.Partition, key []byte, be
 	for {
 		forgotten := b.durable.abortedFloor(p)
 		found, err := b.keyOffsets(x, p, keys.NameOf(key), below, n)
-		// Aborted transactions leave their list after their entries have left the key index. If that happened during the search, an aborted
-		// record may have been taken for a committed one, so the search is repeated.
+		// An aborted transaction is forgotten after its entries have been trimmed from the key index. If that happened during the search, the
+		// search may have read such an entry and then taken it for committed, so it is repeated.
 		if err != nil || b.durable.abortedFloor(p) == forgotten {
 			return found, err
 		}
@@ -437,7 +444,8 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 	if below < 0 || below > bounds.Stable {
 		below = bounds.Stable
 	}
-	// The pending entries are read before the index, because the flusher moves them there and they could be missed in between.
+	// The keys that are still in memory are read before the index on disk. The flusher moves keys from memory to the index, so the opposite order
+	// could miss some.
 	pending := b.sequencer.pendingKeys(p, name)
 	for e, err := range newestFirst(pending, x.Newest(p, name, below)) {
 		if err != nil {
@@ -455,7 +463,7 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 		}
 		if !aborted {
 			found = append(found, e.Offset)
-			below = e.Offset // newestFirst may yield this entry again
+			below = e.Offset // Lowering the bound skips this entry if newestFirst yields it again.
 		}
 	}
 	return found, nil

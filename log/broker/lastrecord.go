@@ -23,14 +23,15 @@ type lastRecord struct {
 	open      bool // its transaction has not ended
 }
 
-// matches reports whether the record is the one that u expects, and stores its place in u.Actual and u.ActualPartition.
+// matches reports whether l is at the offset and in the partition that the condition u.Expect names. It stores l's offset and partition in u.Actual
+// and u.ActualPartition.
 func (l lastRecord) matches(u *log.Unmet) bool {
 	u.Actual, u.ActualPartition = l.Offset, l.partition
 	return l.Offset == u.Expect.LastOffset && (u.Expect.AnyPartition || l.partition == u.Expect.Partition.Index)
 }
 
-// check reports whether u's condition on a key holds after every append ordered so far, and fills in u with what it found. producer is the
-// producer id of the append's own transaction, or -1.
+// check reports whether the key in u.Expect has its last record where that condition expects it, considering every append ordered so far. It fills
+// in u with what it found. producer is the producer id of the conditional append's own transaction, or -1 if it has none.
 func (n *unindexedKeys) check(s *state, u *log.Unmet, producer int64) (holds bool, err error) {
 	topic, name := u.Expect.Partition.Topic, keys.NameOf(u.Expect.Key)
 	lasts, err := n.lastRecords(s, topic, name)
@@ -49,7 +50,8 @@ func (n *unindexedKeys) check(s *state, u *log.Unmet, producer int64) (holds boo
 	if !u.Expect.AnyPartition {
 		return true, nil
 	}
-	// The client may have seen an older record that has the same offset in another partition.
+	// The condition names an offset but no partition. It is ambiguous if the key has an older record at the same offset in another partition,
+	// because the client may have meant that record.
 	for _, l := range lasts[1:] {
 		p := log.Partition{Topic: topic, Index: l.partition}
 		at, found, err := n.lastIn(s, partitionKey{p, name}, u.Actual+1)
@@ -59,7 +61,8 @@ func (n *unindexedKeys) check(s *state, u *log.Unmet, producer int64) (holds boo
 		ps := s.partitions[p]
 		if found && at.Offset == u.Actual {
 			u.Ambiguous = true
-		} else if l.Offset > u.Actual && u.Actual < max(ps.start, ps.clean) { // Such a record may have been removed.
+		} else if l.Offset > u.Actual && u.Actual < max(ps.start, ps.clean) {
+			// The key may have had a record at that offset, which retention or compaction has removed.
 			u.Ambiguous = true
 		}
 	}
@@ -91,7 +94,8 @@ func (n *unindexedKeys) lastRecords(s *state, topic log.TopicID, name keys.Name)
 		}
 	}
 	for i := range lasts {
-		// An entry of format version 1 has no sequence. If its record has expired too, it counts as the oldest.
+		// Entries in version 1 of the key index have no sequence, so it is looked up by their offset. If the record has expired, the sequence stays
+		// 0, and the entry sorts as the oldest.
 		if l := &lasts[i]; l.Sequence == 0 && len(lasts) > 1 {
 			at, err := n.broker.PositionOf(log.Partition{Topic: topic, Index: l.partition}, l.Offset)
 			if err != nil && !errors.Is(err, log.ErrOffsetOutOfRange) {
@@ -104,7 +108,8 @@ func (n *unindexedKeys) lastRecords(s *state, topic log.TopicID, name keys.Name)
 	return lasts, nil
 }
 
-// lastIn returns the last record of a key in a partition below an offset. Those of aborted transactions do not count.
+// lastIn returns the last record of a key in one partition, among the offsets less than the parameter below. It skips the records of aborted
+// transactions.
 func (n *unindexedKeys) lastIn(s *state, place partitionKey, below int64) (_ lastRecord, found bool, _ error) {
 	p := place.partition
 	x, _ := n.index.get(p)
@@ -125,7 +130,7 @@ func (n *unindexedKeys) lastIn(s *state, place partitionKey, below int64) (_ las
 	return lastRecord{}, false, nil
 }
 
-// requireBuilt returns the index when it has the entries of all partitions of a topic. Errors: Unavailable.
+// requireBuilt returns the key index if it is completely built for all partitions of a topic. Errors: Unavailable, if it is not.
 func (k *keyIndex) requireBuilt(t *log.Topic) (x *keys.Index, err error) {
 	for i := range t.Partitions {
 		var one *partitionKeyIndex
@@ -147,11 +152,12 @@ func (k *keyIndex) checkComplete(t *log.Topic) error {
 	return nil
 }
 
-// warmKey waits for the index of a topic and reads a key's entries, so that the sequencer does not wait for the disk under its lock.
+// warmKey waits until a topic's key index is built, and reads a key's entries into the cache. The sequencer then does not wait for the disk when it
+// looks the key up under its lock.
 func (b *Broker) warmKey(ctx context.Context, topic log.TopicID, name keys.Name) (err error) {
 	t, ok := b.TopicByID(topic)
 	if !ok || !t.Enabled(log.ConfigKeyIndex) {
-		return nil // the sequencer decides, because the append may create the topic
+		return nil // This is not an error yet, because the append itself may create the topic. The sequencer checks again.
 	}
 	x, err := b.keys.requireBuilt(&t)
 	for i := int32(0); x == nil && i < t.Partitions; i++ {
@@ -172,12 +178,14 @@ func (b *Broker) warmKey(ctx context.Context, topic log.TopicID, name keys.Name)
 	return err
 }
 
-// warmEntries reads a key's entries in one partition, newest first, up to the first that is not aborted, as lastIn will.
+// warmEntries reads a key's index entries in one partition into the cache. Like the later lookup by lastIn, it reads newest first, and stops at the
+// first entry that is not aborted.
 func (b *Broker) warmEntries(x *keys.Index, p log.Partition, name keys.Name) error {
 	for e, err := range x.Newest(p, name, math.MaxInt64) {
 		aborted := false
 		if err == nil {
-			aborted, err = b.hasAborted(p, e.Producer, e.Offset) // damage is repaired here, and not under the lock
+			// hasAborted rebuilds a damaged index of aborted transactions. That is slow, so it happens here and not under the sequencer's lock.
+			aborted, err = b.hasAborted(p, e.Producer, e.Offset)
 		}
 		if err != nil || !aborted {
 			return err
@@ -186,7 +194,7 @@ func (b *Broker) warmEntries(x *keys.Index, p log.Partition, name keys.Name) err
 	return nil
 }
 
-// KeyPartition: see log.KeyReader.
+// KeyPartition implements log.KeyReader. It returns the partition that has a key's last record, or -1 if there is no such record or no key index.
 func (b *Broker) KeyPartition(ctx context.Context, topic log.TopicID, key []byte) (int32, error) {
 	t, ok := b.TopicByID(topic)
 	if !ok || !t.Enabled(log.ConfigKeyIndex) {
@@ -210,8 +218,9 @@ func (d *durable) entryAborted(x *keys.Index, p log.Partition, e keys.Entry) (bo
 	if e.Producer < 0 {
 		return false, nil
 	}
-	// The log's list is read first, because a transaction that leaves it meanwhile has been copied to the key index by then.
-	// The list answers nothing below abortedFloor, so the query reaches at least that far.
+	// Aborted transactions whose records have expired are copied from the partition's list into the key index, and then leave the list. The list is
+	// read first, so that a transaction which moves meanwhile is not missed. The list returns nothing for a range that ends below abortedFloor, so
+	// the query extends at least that far.
 	txns, _, err := d.abortedIn(p, e.Offset, max(e.Offset, d.abortedFloor(p))+1, math.MaxInt)
 	if err != nil || slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == e.Producer && t.First <= e.Offset }) {
 		return err == nil, err
@@ -233,9 +242,11 @@ func (d *durable) openBelow(p log.Partition, offset int64) bool {
 	return false
 }
 
-// copyAbortedToKeyIndex copies into the key index the aborted transactions that will leave the log's list when a partition's start offset moves
-// to start. It ignores errors, because a full disk needs retention to go on. After an error, a key's aborted record counts as its last, and
-// a condition that names an earlier record is refused.
+// copyAbortedToKeyIndex copies into the key index the aborted transactions that a partition will forget when its start offset moves to start. The
+// index keeps keys beyond retention, and must still know which of their records were aborted.
+//
+// Errors are ignored, because retention must go on when the disk is full. After an error, an aborted record may count as its key's last record, and
+// a conditional append that expects an earlier record is refused.
 func (b *Broker) copyAbortedToKeyIndex(p log.Partition, start int64) {
 	x, one := b.keys.get(p)
 	if one == nil {

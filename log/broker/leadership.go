@@ -7,12 +7,16 @@ import (
 	"github.com/miracledb/miracledb/log/topics"
 )
 
-// In a cluster only the Raft leader may write, and a write that was begun in one term must not slip into a later term. This file ties each
-// write to its term, and implements log.Replicated. It also keeps a follower's sequencer, the stage that checks appends and assigns their
-// offsets, up to date, so that the follower can lead at once. A handle is a Broker that shares the log's state, and writes under one term.
+// In a cluster only the Raft leader may write, and a write that was begun in one term must not take effect in a later term. A member therefore
+// creates a handle for each term in which it leads: a Broker that shares the log's state, and can write only during that term. This file ties each
+// write to its term, and implements log.Replicated.
+//
+// The file also keeps a follower's sequencer up to date. That is the stage which checks appends and assigns their offsets, and the follower needs
+// it to lead as soon as it is elected.
 
-// leadership is the state of one term in which this node leads. Every write names its leadership, and the sequencer accepts only the current
-// one. A single node has one leadership, which never ends. On a member, only the handles of terms (log.Role) have one that is ever current.
+// leadership is the state of one Raft term in which this node leads. Every write names a leadership, and the sequencer accepts only the current
+// one. A single node has one leadership, which never ends. On a cluster member, the Broker that Open returns can never write: only the Broker that
+// Role returns for a term has a leadership that becomes current.
 type leadership struct {
 	term  uint64
 	ids   producerIDs
@@ -23,15 +27,16 @@ type leadership struct {
 
 	// Only a member of a cluster uses the remaining fields.
 	ended chan struct{} // closed when the node steps down
-	// proposed are the entries that Raft was given and that are not applied, in order. Broker.publishing guards it, and superseded.
+	// proposed has the entries that were proposed to Raft and are not applied yet, in order. Broker.publishing guards this field and superseded.
 	proposed []proposal
-	// superseded is set once an entry of a later term is applied: nothing of this one can be committed any more.
+	// superseded is set once an entry of a later term is applied. No further entry of this term can then be committed.
 	superseded bool
 }
 
 var _ log.Replicated = (*Broker)(nil)
 
-// Role: see log.Replicated.
+// Role implements log.Replicated. It returns this node's role in the cluster, and a channel that is closed when the role changes. A single node
+// always leads.
 func (b *Broker) Role() (log.Role, <-chan struct{}) {
 	if b.member != nil {
 		return b.member.role()
@@ -39,7 +44,7 @@ func (b *Broker) Role() (log.Role, <-chan struct{}) {
 	return log.Role{Term: uint64(b.LeaderEpoch()), Self: 1, Leader: log.Member{ID: 1, Voter: true}, Leads: true, Log: b}, nil
 }
 
-// Members: see log.Replicated.
+// Members implements log.Replicated. It lists the members of the cluster, or returns nil on a single node.
 func (b *Broker) Members() []log.Member {
 	if b.member == nil {
 		return nil
@@ -49,7 +54,8 @@ func (b *Broker) Members() []log.Member {
 	return b.member.mu.members
 }
 
-// Confirm: see log.Replicated.
+// Confirm implements log.Replicated. It returns the Position of the newest durable append. A cluster member first waits until it has applied
+// everything that the cluster had committed before the call.
 func (b *Broker) Confirm(ctx context.Context) (log.Position, error) {
 	if b.member != nil {
 		if err := b.member.node.Confirm(ctx); err != nil {
@@ -67,7 +73,8 @@ func (b *Broker) leaderHandle() *Broker {
 	return nil
 }
 
-// whileLeading runs work with the Broker that writes in each term in which this member leads, and ends its context with that leadership.
+// whileLeading calls the function work once for each Raft term in which this member leads, until ctx ends. work gets the Broker that can write in
+// that term, and a context that ends when the member steps down.
 func (b *Broker) whileLeading(ctx context.Context, work func(*Broker, context.Context)) {
 	for ctx.Err() == nil {
 		role, changed := b.Role()
@@ -91,7 +98,7 @@ func (b *Broker) whileLeading(ctx context.Context, work func(*Broker, context.Co
 	}
 }
 
-// checkWritable returns why writes under l, one term as leader, are refused, or nil if they are not.
+// checkWritable returns nil if the log is open and l is this node's current term as leader. Otherwise it returns the error that a write gets.
 func (q *sequencer) checkWritable(l *leadership) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -105,7 +112,8 @@ func (q *sequencer) checkWritableLocked(l *leadership) error {
 	return q.mu.closed
 }
 
-// setLeadership makes l the leadership whose writes are accepted, or none if l is nil. It returns the items that the previous leadership had queued.
+// setLeadership makes the sequencer accept writes only from l, a term in which this node leads, or from nobody if l is nil. It removes and returns
+// the items that were queued in the previous term.
 func (q *sequencer) setLeadership(l *leadership) (queued []*item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -131,11 +139,13 @@ func (q *sequencer) applyReplicated(term uint64, items []*item) error {
 	return nil
 }
 
-// readKeysLocked reads the keys of an append that another leader has accepted. Records that do not decode have none, as for the flusher.
+// readKeysLocked decodes the record keys of an append that another leader has ordered, so that this member can check conditional appends once it
+// leads. Records that cannot be decoded have no keys, as in the key index.
 func (q *sequencer) readKeysLocked(it *item) {
 	o := &topics.Overlay{Set: q.mu.state.topics}
 	for i := range it.topics {
-		_ = o.Check(&it.topics[i]) // Check adds the append's own changes of topics to o. The leader has validated them.
+		// The call only adds the append's own changes of topics to o. Its error is ignored, because the leader has validated them.
+		_ = o.Check(&it.topics[i])
 	}
 	for i := range it.entry.Batches {
 		pb := &it.entry.Batches[i]

@@ -20,9 +20,10 @@ import (
 
 // waiter is a caller that waits for the next checkpoint to begin and become durable.
 type waiter struct {
-	// saved runs in the flusher once the checkpoint is durable, before any file changes again.
+	// saved is called on the flusher's goroutine once the checkpoint is durable, before any file changes again.
 	saved func(*checkpoint, *snapshot) error
-	// taken is set by the flusher before it calls saved, or by the caller when it stops waiting.
+	// taken decides the race between the flusher, which sets it before it calls the function saved, and the caller, which sets it when it stops
+	// waiting. Only the one that sets it first proceeds.
 	taken atomic.Bool
 	done  chan error
 }
@@ -43,6 +44,8 @@ func (c *checkpoint) notify(s *snapshot) {
 	}
 }
 
+// awaitCheckpoint requests a checkpoint, and waits until it is durable and the function saved has run. If ctx ends while saved is running, it still
+// waits for the result.
 func (b *Broker) awaitCheckpoint(ctx context.Context, saved func(*checkpoint, *snapshot) error) (err error) {
 	w := &waiter{saved: saved, done: make(chan error, 1)}
 	b.flusher.mu.Lock()
@@ -63,24 +66,25 @@ func (b *Broker) awaitCheckpoint(ctx context.Context, saved func(*checkpoint, *s
 	return <-w.done
 }
 
-// Checkpoint returns once a checkpoint has everything that was durable at the call, and the pins.
+// Checkpoint takes a checkpoint and waits until it is durable. The checkpoint has every append that was durable at the call, and the readers' pins.
 func (b *Broker) Checkpoint(ctx context.Context) error {
 	return b.awaitCheckpoint(ctx, func(*checkpoint, *snapshot) error { return nil })
 }
 
-// Linked is the log at one Position, as files.
+// Linked describes a copy of the log's files, as of the Position At, that Broker.Link has made from hard links.
 type Linked struct {
 	At log.Position
 	// Term and Index are the place of the last journal entry that the files contain.
 	Term, Index uint64
-	// Member is Raft's state at that entry, and is set only in a cluster. The files lack it: see Enlist.
+	// Member is Raft's state at the last journal entry in the copy, and is set only in a cluster. The copied files lack that state until Enlist
+	// adds it.
 	Member Clone
 	// Files are valid only up to their Size, because the last files of each partition and of the commit index keep growing.
 	Files []vfs.Extent
 
 	opts     Options
 	segments map[log.Partition]segment.State
-	// open are the partitions with a transaction that has not ended, indexed those whose key index was complete.
+	// open is true for the partitions that have an open transaction, and indexed for the partitions whose key index was complete.
 	open, indexed map[log.Partition]bool
 }
 
@@ -102,8 +106,8 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		return l, err
 	}
 	s := decodeState(newDecoder(state), snapshotVersion)
-	// The checkpoint may have removed segments below a start offset that moved after its state was frozen. Only the journal records that
-	// move, and the copy has no journal, so the move is repeated here.
+	// A start offset may have moved after the checkpoint's state was copied, and the checkpoint may have removed the segments below it. Only the
+	// journal records that move, and the copy of the log has no journal. Each partition's start is therefore moved to its first segment here.
 	for p, files := range saved.segments {
 		first := files.End
 		if len(files.Segments) > 0 {
@@ -123,7 +127,7 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		l.Member = Clone{Checkpoint: saved.member.Checkpoint, Holds: maps.Clone(saved.pins)}
 		maps.DeleteFunc(l.Member.Holds, func(holder string, _ log.Position) bool { return !strings.HasPrefix(holder, log.HoldPrefix) })
 	}
-	// The copy gets a snapshot of its own: that of a single node without pins, whose journal has yet to be created.
+	// The copy gets a snapshot of its own. It describes a single node that has no pins, and whose journal has yet to be created.
 	saved.journal = journal.Place{Index: saved.journal.Index}
 	saved.pins, saved.member, saved.allowsReferences = nil, nil, false
 	data, dirs := saved.encode(s.freeze().encode()), to.directories()
@@ -134,7 +138,7 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 	return l, saveSnapshot(to.FS, dirs.state, 1, data)
 }
 
-// link links the files that a snapshot names, and the key index, into the directories of to.
+// link hard-links the files that the snapshot s names, and the key index, into the log directory to.Dir.
 func (f *flusher) link(to Options, s *snapshot) (linked []vfs.Extent, err error) {
 	dirs := to.directories()
 	into := func(dir string, files []vfs.Extent) error {

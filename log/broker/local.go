@@ -12,11 +12,12 @@ import (
 type localWriter struct {
 	broker *Broker
 	buffer []byte
-	// unmarked is set while no later entry shows that the journal's last entry was synced: see idle.
+	// unmarked is set while the journal's last entry has no entry after it that proves that it was synced. The method idle then writes one.
 	unmarked bool
 }
 
-// commit writes the first n items to the journal, syncs it and publishes them. The method write (once.go) calls it.
+// commit writes as many items as fit to the journal, syncs it, and makes them visible to readers. It returns how many items it has handled. On a
+// full disk it refuses them all. The method write (once.go) calls it.
 func (w *localWriter) commit(items []*item) (n int, err error) {
 	b, term := w.broker, uint64(w.broker.LeaderEpoch())
 	w.unmarked = true
@@ -55,7 +56,8 @@ func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) 
 			return j.Write(term, p)
 		})
 	}
-	if written := countWritten(items[:n]); written > 0 { // The entry only refers to the batches that their segments have already (once.go).
+	// Some batches are already synced in their segments (once.go), so the entry has references in place of their bytes.
+	if written := countWritten(items[:n]); written > 0 {
 		p, err := encodeReferring(w.begin()[:journal.EntryHeaderSize], items[:n], written)
 		if err != nil {
 			return n, err

@@ -18,34 +18,36 @@ import (
 const (
 	// undecidedTimeout is how long the writes of a deposed leader wait for their outcome.
 	undecidedTimeout = 5 * time.Second
-	// tolerableLag is how far the best follower's tables may lag before writers are slowed down. A failover would take that long.
+	// tolerableLag is how far the tables of the most up-to-date follower may lag before writers are slowed down. After a failover, the new leader
+	// would need that long to catch up.
 	tolerableLag = 5 * time.Second
-	// Each append waits for 1/lagPerPause of the lag beyond tolerableLag.
+	// lagPerPause sets the delay of writers while the followers lag: each append waits for the lag beyond tolerableLag, divided by this value.
 	lagPerPause = 20
-	// longestPause bounds that delay, so that a stuck follower cannot stop the cluster.
+	// longestPause bounds the delay of an append while the followers lag, so that a stuck follower cannot stop the cluster.
 	longestPause = 500 * time.Millisecond
 )
 
-// member connects the log to Raft. It is Raft's state machine (raft.Machine), and also the committer's writer (proposals.go). When this node
-// becomes the leader, Changed creates a leadership, which is the state of that term, and a handle: a Broker that writes only during that
-// term. Apply publishes committed entries to readers. A follower applies them to the sequencer too, so that it can lead as soon as it is
-// elected.
+// member connects the log to Raft. It is Raft's state machine (raft.Machine), and it proposes the leader's appends to Raft (proposals.go).
+//
+// When this node becomes the leader, Changed creates a leadership, which is the state of that term, and a Broker that can write only during that
+// term. Apply makes committed entries visible to readers. A follower also applies them to the sequencer, which orders new appends, so that it can
+// lead as soon as it is elected.
 type member struct {
-	broker *Broker // the log itself, not a handle
+	broker *Broker // the Broker that Open returns, which belongs to no term
 	node   *raft.Node
-	// live is set by run. Until then entries are applied as at recovery.
+	// live is set when run begins. Before that, entries are replayed as in recovery.
 	live bool
-	// stopping ends when the committer must not wait for Raft any more.
+	// stopping ends when Raft is being stopped, so that no write waits for it any longer.
 	stopping context.Context
 	applied  atomic.Uint64 // the Raft index of the last applied entry
-	pause    atomic.Int64  // nanoseconds that each append waits
+	pause    atomic.Int64  // the delay of each append while the followers lag, in nanoseconds
 	// proposalApplied has capacity 1, and wakes the committer (awaitRounds) when an entry that it has proposed is applied.
 	proposalApplied chan struct{}
 
 	// lastLeadership is this node's newest term as leader, until an entry of a later term is applied.
 	lastLeadership atomic.Pointer[leadership]
-	// lastCompleteIndex is the index of the last applied entry that is not in the middle of a large append. Checkpoints are taken there.
-	// Broker.publishing guards it.
+	// lastCompleteIndex is the Raft index of the last applied entry that leaves no append incomplete. A large append spans several entries, and a
+	// checkpoint must not fall between them, so checkpoints are taken at this index. Broker.publishing guards it.
 	lastCompleteIndex uint64
 
 	mu struct {
@@ -53,7 +55,8 @@ type member struct {
 		role    log.Role
 		members []log.Member
 		changed chan struct{}
-		// current is the leadership under way, or nil. undecidedTimer is the timer that fails the undecided writes of the previous leadership.
+		// current is the term in which this node leads, or nil. undecidedTimer fires undecidedTimeout after the node has stepped down, and fails
+		// the writes whose outcome is still unknown.
 		current        *leadership
 		undecidedTimer *time.Timer
 	}
@@ -79,12 +82,13 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 	wg.Go(func() {
 		defer stop()
 		m.watch(ctx, running, flusherFailed)
-		m.broker.budget.fail(errs.New(errs.Unavailable, "the log is stopping")) // Apply may wait for it
+		// This wakes Apply, which may be waiting for memory from the budget.
+		m.broker.budget.fail(errs.New(errs.Unavailable, "the log is stopping"))
 	})
 	err := m.broker.commitLoop(ctx, running.Done(), m)
 	stop()
 	wg.Wait()
-	m.Changed(raft.State{}) // This ends the leadership, if there is one.
+	m.Changed(raft.State{}) // The zero State makes this node step down, if it leads.
 	m.mu.Lock()
 	if m.mu.undecidedTimer != nil {
 		m.mu.undecidedTimer.Stop()
@@ -97,8 +101,8 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 	return cmp.Or(err, nodeErr)
 }
 
-// watch periodically updates the delay of writers and the clock's confirmation. It returns when Raft must stop, which is at most stopTimeout
-// after ctx has ended.
+// watch periodically updates the delay that writers get while followers lag, and checks whether the cluster has confirmed a jump of this node's
+// clock. It returns when Raft must stop, which is at most stopTimeout after ctx has ended.
 func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct{}) {
 	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
@@ -122,7 +126,7 @@ func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct
 	}
 }
 
-// throttle slows a writer while no follower keeps up. m is nil on a single node.
+// throttle delays a writer while even the most up-to-date follower lags by more than tolerableLag. On a single node m is nil, and it does nothing.
 func (m *member) throttle(ctx context.Context) {
 	if m != nil {
 		if d := m.pause.Load(); d > 0 {
@@ -131,7 +135,8 @@ func (m *member) throttle(ctx context.Context) {
 	}
 }
 
-// Changed implements raft.Machine.
+// Changed implements raft.Machine. It updates this node's role. When the node becomes the leader or steps down, it starts or stops accepting
+// writes.
 func (m *member) Changed(s raft.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,7 +155,7 @@ func (m *member) Changed(s raft.State) {
 	}
 	role := &m.mu.role
 	role.Leads, role.Leader = s.Leads, log.Member{}
-	if s.Self != 0 { // The zero State, with which run ends, leaves the last known term and members.
+	if s.Self != 0 { // At shutdown, run passes the zero State, which must not erase the last known term and members.
 		role.Term, role.Self, m.mu.members = s.Term, s.Self, s.Members
 		b.durable.damages.replicated.Store(len(s.Members) > 1)
 		b.clock.setClustered(len(s.Members) > 1)
@@ -162,7 +167,7 @@ func (m *member) Changed(s raft.State) {
 	m.mu.changed = make(chan struct{})
 }
 
-// errStopped ends Apply when the log stops while it waits.
+// errStopped is returned by Apply if the log stops while Apply waits for disk space.
 var errStopped = errs.New(errs.Unavailable, "the log has stopped")
 
 // Apply implements raft.Machine.
@@ -183,6 +188,7 @@ func (m *member) Apply(entries []raft.Entry) error {
 	return nil
 }
 
+// replay applies an entry during recovery, before run has begun. It writes directly to the durable state and the segments.
 func (m *member) replay(e *raft.Entry) error {
 	b := m.broker
 	b.durable.mu.state.term = e.Term
@@ -193,7 +199,7 @@ func (m *member) replay(e *raft.Entry) error {
 	return nil
 }
 
-// advance notes an entry as applied. whole says that it leaves no append unfinished.
+// advance records that a Raft entry is applied. The parameter whole is false if the entry leaves a large append incomplete.
 func (m *member) advance(e *raft.Entry, whole bool) {
 	m.applied.Store(e.Index)
 	if whole {
@@ -201,7 +207,8 @@ func (m *member) advance(e *raft.Entry, whole bool) {
 	}
 }
 
-// apply applies a committed entry. It takes this node's own entries from the items in memory, and decodes those of another leader.
+// apply applies a committed Raft entry. For an entry that this node has proposed, it uses the appends that are still in memory. It decodes the
+// payload of any other entry.
 func (m *member) apply(e *raft.Entry) error {
 	if own, err := m.applyOwn(e); own {
 		return err
@@ -222,7 +229,8 @@ func (m *member) apply(e *raft.Entry) error {
 	if err != nil {
 		return err
 	}
-	for size > 0 && b.budget.acquire(m.stopping, size) != nil { // the disk is full
+	// Acquiring memory fails while the disk is full. A committed entry cannot be refused, so the loop retries.
+	for size > 0 && b.budget.acquire(m.stopping, size) != nil {
 		clock.Sleep(m.stopping, diskFullRetryInterval)
 		if m.stopping.Err() != nil {
 			return errStopped

@@ -14,44 +14,50 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// Normally a batch is written twice: to the journal, and later to its segment. A single node writes large batches only once. It syncs them in
-// their segments first, and the journal entry then holds references instead of their bytes. A member of a cluster keeps all bytes in its
-// journal, from which Raft sends them.
+// Normally a batch is written twice: to the journal, and later to its segment. A single node writes large batches only once. It syncs them in their
+// segments first, and the journal entry then holds references instead of their bytes. A member of a cluster keeps all bytes in its journal, from
+// which Raft sends them.
 //
-// Segments belong to the flusher, so the committer takes the lock flusher.working and does the flusher's work meanwhile. It does so only
-// while no checkpoint is pending. A checkpoint that removes such a segment therefore comes after the entry, which is then never replayed.
+// Only the flusher normally writes segments, so the committer takes the lock flusher.working, and does the flusher's work while it holds that lock.
+// It writes directly to segments only while no checkpoint is pending. Any checkpoint that removes such a segment is then newer than the journal
+// entry that refers to it, so recovery never replays a reference to a removed segment.
 
 const (
-	// referringVersion begins a payload with references. docs/internals/format/journal.md draws it.
+	// referringVersion is the first byte of a journal payload that refers to batches in segments. docs/internals/format/journal.md specifies the
+	// format.
 	referringVersion = 2
-	// The batches of one partition in a journal entry are written only to their segment if they fill 1/directWriteDivisor of a journal file (512 KiB
-	// by default). Less is not worth the segment's own sync.
+	// directWriteDivisor sets the size from which batches bypass the journal and are written only to their segment. One partition's batches in a
+	// journal entry must fill 1/directWriteDivisor of a journal file (512 KiB by default). A smaller write is not worth an extra sync of the
+	// segment.
 	directWriteDivisor = 128
 	// maxConcurrentSyncs is how many segments are synced at a time.
 	maxConcurrentSyncs = 8
 )
 
-// reference stands for the bytes of a log.PartitionBatch. It is stored as encoding/binary writes it.
+// reference replaces the bytes of a log.PartitionBatch in a journal entry, and says where they are in a segment. It is stored as encoding/binary
+// writes it.
 type reference struct {
-	// At is where the bytes belong in the rest of the payload.
+	// At is the offset at which the batch's bytes are omitted, in the part of the payload that follows the table of references.
 	At        uint32
 	Partition log.Partition
 	Place     segment.Place
 	Size, Sum uint32
 }
 
-// itemBatch names a batch of an item.
+// itemBatch identifies one batch of an append by its index.
 type itemBatch struct {
 	*item
 	index int
 }
 
-// findLarge returns the batches of each partition that has enough bytes in items to bypass the journal.
+// findLarge returns the batches of each partition that has so many bytes in items that they are written directly to its segment instead of the
+// journal.
 func (o *Options) findLarge(items []*item) map[log.Partition][]itemBatch {
 	least, total := int64(cmp.Or(o.minDirectWriteBytes, o.JournalFileSize/directWriteDivisor)), int64(0)
 	for _, it := range items {
 		total += it.size
-		if len(it.topics) > 0 { // new settings may move the batches to other segments
+		// A change of a topic's settings may change which segment a batch belongs in, so nothing is written to segments in advance.
+		if len(it.topics) > 0 {
 			return nil
 		}
 	}
@@ -69,7 +75,8 @@ func (o *Options) findLarge(items []*item) map[log.Partition][]itemBatch {
 	return large
 }
 
-// write makes the first n items durable. On a full disk, or without file descriptors, it refuses all of them.
+// write implements writer. It makes the first n items durable, and writes large batches directly to their segments. On a full disk, or without file
+// descriptors, it refuses all items.
 func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	f := w.broker.flusher
 	n, _ = countFittingItems(items, f.opts.maxPayload())
@@ -80,11 +87,14 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	f.working.Lock()
 	defer f.working.Unlock()
 	f.wantsReferenceVersion = true
-	if f.snapshotNumber > 0 && !f.hasReferenceVersion { // First a snapshot must lock out the releases that cannot read references.
+	// The journal may refer to segments only after a snapshot in a newer format is saved, which keeps older releases from opening the log. Until
+	// then the batches go into the journal.
+	if f.snapshotNumber > 0 && !f.hasReferenceVersion {
 		w.broker.requestCheckpoint()
 		return w.commit(items)
 	}
-	if err := f.writeAhead(large); err != nil && !isOutOfResources(err) { // without room, the journal's recycled files may still take the batches
+	// A full disk is not fatal here, because the journal's recycled files may still have room for the batches.
+	if err := f.writeAhead(large); err != nil && !isOutOfResources(err) {
 		w.broker.refuse(items, errs.New(errs.Unavailable, "the log has stopped: %w", err))
 		return 0, err
 	}
@@ -92,7 +102,7 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 		return n, err
 	}
 	err = f.catchUp()      // The batches must be flushed before compaction or retention can close their segment.
-	for p := range large { // If the journal has refused the items, their bytes must leave the segments again.
+	for p := range large { // If the journal has refused the appends, their bytes must be removed from the segments.
 		if store := f.stores[p]; err == nil && store != nil && log.Failed(large[p][0].ticket) != nil {
 			err = store.DiscardAhead()
 		}
@@ -109,7 +119,7 @@ func (f *flusher) hasCheckpoint() bool {
 	return c != nil
 }
 
-// catchUp flushes everything that is durable. No checkpoint may be pending.
+// catchUp writes all durable appends to their segments. No checkpoint may be pending.
 func (f *flusher) catchUp() (err error) {
 	for err == nil && f.hasWork() {
 		err = f.step()
@@ -137,7 +147,7 @@ func (f *flusher) writeAhead(large map[log.Partition][]itemBatch) error {
 			own[i].parts[own[i].index].written = &places[i]
 		}
 		if isOutOfResources(err) {
-			return nil // this error must not hide the failed sync of another partition
+			return nil // The batches go into the journal instead. Returning this error could hide the failed sync of another partition.
 		}
 		return err
 	})
@@ -155,8 +165,9 @@ func countWritten(items []*item) (n int) {
 	return n
 }
 
-// encodeReferring appends the payload of items: the number of references, their table, and an ordinary payload that lacks the bytes of the
-// written batches.
+// encodeReferring appends to p a journal payload for items, in which references replace the batches that are already durable in their segments. The
+// parameter written is the number of such batches. The payload has that number, the table of references, and then an ordinary payload without the
+// bytes of those batches.
 func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	p = binary.BigEndian.AppendUint32(append(p, referringVersion), uint32(written))
 	refs, table := make([]reference, 0, written), len(p)
@@ -181,7 +192,8 @@ func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	return p, err
 }
 
-// withResolvedReferences wraps a visitor of a single node's journal, so that it sees each entry with the referenced bytes read back from the segments.
+// withResolvedReferences wraps a function that visits the entries of a single node's journal. An entry may refer to batches in segments instead of
+// containing them. The wrapper reads those batches back, so that visit sees only ordinary payloads.
 func (o Options) withResolvedReferences(visit func(journal.Entry) error) func(journal.Entry) error {
 	var whole []byte
 	return func(e journal.Entry) (err error) {
@@ -195,7 +207,8 @@ func (o Options) withResolvedReferences(visit func(journal.Entry) error) func(jo
 	}
 }
 
-// resolve turns p, which encodeReferring has written, back into an ordinary payload, and appends that to whole.
+// resolve turns p, a journal payload with references (encodeReferring), back into an ordinary payload by reading the batches from their segments.
+// It appends the result to the buffer whole.
 func (o Options) resolve(whole, p []byte) ([]byte, error) {
 	if len(p) < 4 || int(binary.BigEndian.Uint32(p)) > len(p)/binary.Size(reference{}) {
 		return nil, errBody

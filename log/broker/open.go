@@ -16,11 +16,12 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// Recovery loads the newest snapshot (snapshot.go), opens the segments and the commit index at the sizes that it names, and replays the
-// journal from the place that it names. The replay overwrites whatever the files held beyond those sizes.
+// This file opens the log and recovers it. Recovery loads the newest snapshot of the log's state (snapshot.go). The snapshot records the sizes of
+// the segments and the commit index, and a place in the journal (the write-ahead log). Recovery opens the files at those sizes, and replays the
+// journal from that place. The replay overwrites whatever the files held beyond those sizes.
 
-// Open recovers the log in opts.Dir, or makes a new one. Errors: Invalid (options), Unavailable (another process has
-// it), Corrupt (damage, with file and range: nothing was changed), Unsupported (a newer format).
+// Open recovers the log in opts.Dir, or creates a new one. Errors: Invalid (bad options), Unavailable (another process has the log open), Corrupt
+// (with the damaged file and byte range; nothing was changed), Unsupported (a newer format).
 func Open(opts Options) (*Broker, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
@@ -44,7 +45,7 @@ func Open(opts Options) (*Broker, error) {
 	b, err := recoverLog(opts, dirs)
 	if err == nil && opts.Cluster != nil && b.member == nil {
 		if err = b.bootstrapCluster(); err == nil {
-			b, err = recoverLog(opts, dirs) // The log has just become a member's, and is opened again as such.
+			b, err = recoverLog(opts, dirs) // The single node's log was just converted for a cluster, and is opened again as a member.
 		}
 	}
 	if err != nil {
@@ -58,7 +59,7 @@ func Open(opts Options) (*Broker, error) {
 	return b, nil
 }
 
-// createAndLockDirs makes the directories and takes the lock.
+// createAndLockDirs durably creates the log's directories, and locks them against other processes.
 func createAndLockDirs(fs vfs.FS, dirs directories) (io.Closer, error) {
 	for _, dir := range []string{dirs.root, dirs.journal, dirs.partitions, dirs.commits, dirs.state} {
 		if err := fs.MkdirAll(dir, 0o700); err != nil {
@@ -77,7 +78,7 @@ func createAndLockDirs(fs vfs.FS, dirs directories) (io.Closer, error) {
 func takeLock(fs vfs.FS, dirs directories) (io.Closer, error) {
 	lock, err := fs.Lock(fs.PathJoin(dirs.root, "LOCK"))
 	var file *iofs.PathError
-	if vfs.Scarce(err) || errors.As(err, &file) { // the file could not be opened, which does not mean that another process holds it
+	if vfs.Scarce(err) || errors.As(err, &file) { // The lock file could not be opened, which does not mean that another process holds the lock.
 		return nil, errs.New(errs.Unavailable, "log: the lock of %s: %w", dirs.root, err)
 	}
 	if err != nil {
@@ -101,6 +102,7 @@ func Exists(opts Options) error {
 	return nil
 }
 
+// recoverLog loads the newest snapshot, opens the files that it names, and replays the journal. The caller holds the directory's lock.
 func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 	snap, err := loadSnapshot(opts.FS, dirs.state)
 	if err != nil {
@@ -138,7 +140,8 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 	return b, b.endReplay()
 }
 
-// endReplay makes the replayed entries readable, and gives the sequencer their state.
+// endReplay finishes recovery. It flushes the replayed appends so that they can be read, disposes of the files that the replay has not reused, and
+// creates the sequencer with a copy of the recovered state.
 func (b *Broker) endReplay() error {
 	if err := b.flusher.flush(); err != nil {
 		return err
@@ -162,9 +165,9 @@ func (b *Broker) endReplay() error {
 	return nil
 }
 
-// checkNewLog is called when there is no snapshot. That is normal before the first checkpoint, but not for a log that has lost its snapshot
-// or whose restore was interrupted. Such a log has partitions without a journal, which is checked here, or a journal that lacks its first
-// entry, which journal.Open reports. A new log must also have enough free space.
+// checkNewLog checks that a log without a snapshot may be opened. A missing snapshot is normal before the first checkpoint, but may also mean that
+// the snapshot was lost or a restore was interrupted. Such a log has either partitions without a journal, which is checked here, or a journal that
+// lacks its first entry, which journal.Open reports. A new log must also have enough free space.
 func checkNewLog(opts Options, dirs directories) error {
 	journals, err := opts.FS.List(dirs.journal)
 	if err != nil {
@@ -179,7 +182,8 @@ func checkNewLog(opts Options, dirs directories) error {
 	return (&diskMonitor{opts: &opts}).checkForNewLog()
 }
 
-// checkNoPartitions returns Corrupt if there are partitions. Its callers have found neither a snapshot nor a journal.
+// checkNoPartitions returns a Corrupt error if the log has partition directories. It is called for a log with neither a snapshot nor a journal,
+// which must be empty.
 func checkNoPartitions(fs vfs.FS, dirs directories) error {
 	partitions, err := fs.List(dirs.partitions)
 	if err != nil {
@@ -192,7 +196,7 @@ func checkNoPartitions(fs vfs.FS, dirs directories) error {
 	return nil
 }
 
-// assemble builds a Broker and its components from the recovered state s, and starts nothing. held has the stored pins by name.
+// assemble builds a Broker and its components from the recovered state s, and starts nothing. The map held has the pinned Position of each holder.
 func assemble(opts Options, dirs directories, s *state, held map[string]log.Position) *Broker {
 	b := &Broker{leadership: &leadership{}, brokerCore: &brokerCore{
 		opts:               opts,
@@ -228,8 +232,8 @@ func assemble(opts Options, dirs directories, s *state, held map[string]log.Posi
 	return b
 }
 
-// openFiles opens commit index and segments at the sizes that the snapshot names, and deletes what is left of topics
-// that it no longer names.
+// openFiles opens the commit index and the segments at the sizes that the snapshot records, and opens the key index. It deletes the leftover files
+// of dropped topics that the snapshot no longer needs.
 func (b *Broker) openFiles(snap *snapshot) (err error) {
 	b.commits, err = commits.Open(b.opts.commits(b.dirs), snap.commits)
 	if err != nil {
@@ -245,7 +249,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 			return err
 		}
 		b.flusher.adopt(p, store)
-		if len(st.Segments) == 0 { // a copy of linked files has no empty directories
+		if len(st.Segments) == 0 { // The directory of an empty partition is missing if the log was copied with Broker.Link.
 			if err := b.opts.FS.MkdirAll(b.opts.segments(b.dirs, p).Dir, 0o700); err != nil {
 				return fmt.Errorf("log: %w", err)
 			}

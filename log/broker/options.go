@@ -25,49 +25,52 @@ type Options struct {
 	Clock clock.Clock
 	// WatchClock keeps a jump of the system's clock from expiring data: see Broker.ClockJump. It has no effect with another Clock.
 	WatchClock bool
-	// AfterPause returns a batch for partition 0 of a topic, or nil. That batch is the first append after the process was paused, as in a
-	// suspended machine. It needs WatchClock, and must not call the log.
+	// AfterPause is called after the process was paused, as in a suspended machine. It returns a batch for partition 0 of a topic, which becomes
+	// the first append after the pause, or nil for none. It has an effect only with WatchClock, and must not call the log.
 	AfterPause func(now time.Time) (topic string, batch []byte) `json:"-"`
-	// SystemTime replaces time.Now as the clock that is watched, and that members compare. Tests make it jump.
+	// SystemTime replaces time.Now as the clock that WatchClock watches and that cluster members compare. Tests use it to simulate jumps.
 	SystemTime func() time.Time `json:"-"`
 	// Uptime returns an id of the machine's last boot, and the time since then. Default: the kernel's.
 	Uptime func() (boot string, uptime time.Duration) `json:"-"`
 	// JournalFileSize is the size of a journal file. A restart after a crash replays up to about checkpointFiles of them. Default 64 MiB.
 	JournalFileSize limit.Bytes
-	// minDirectWriteBytes replaces the size from which batches bypass the journal (once.go). It is for tests.
+	// minDirectWriteBytes overrides, in tests, the size from which batches are written directly to their segments instead of the journal (once.go).
 	minDirectWriteBytes limit.Bytes
 	// SegmentSize is the size at which a partition begins a new segment. Default 256 MiB.
 	SegmentSize limit.Bytes
-	// TailBytes bounds the entries in memory that are not yet in segments. Flushed entries stay in memory for readers at the end of the log,
-	// up to a quarter of TailBytes. Default 128 MiB.
+	// TailBytes bounds the memory of the appends that are not yet in segments. Appends that are already in segments stay cached for readers at the
+	// end of the log, up to a quarter of TailBytes. Default 128 MiB.
 	TailBytes limit.Bytes
-	// CleanInterval is how often partitions are looked at for records that they no longer keep. Default 15 s.
+	// CleanInterval is how often retention and compaction check the partitions. Default 15 s.
 	CleanInterval time.Duration
 	// Reserve is the free space of the disk below which appends are refused. A negative value reserves nothing. Default a fiftieth of the
 	// disk, 64 MiB to 1 GiB.
 	Reserve limit.Bytes
 
-	// Rows returns how the records of a compacted topic are identified: nil means by their keys, and false postpones compaction. Any goroutine may
-	// call it. By default nothing is compacted, because code that does not know of tables would compact their topics wrongly.
+	// Rows tells compaction how to identify the records of a topic. A nil log.Rows means by their keys, as in Kafka. A result of false postpones
+	// the topic's compaction. Any goroutine may call it. By default nothing is compacted, because a table's topic would be compacted wrongly by its
+	// keys.
 	Rows func(context.Context, log.Topic) (log.Rows, bool)
 
-	// Keeps reports whether a topic that states no retention.ms keeps its records instead of taking the default. Any goroutine may call it.
+	// Keeps reports whether a topic is exempt from the defaults of retention.ms and retention.bytes. Such a topic keeps its records unless it sets
+	// a limit itself. Any goroutine may call it.
 	Keeps func(log.TopicID) bool
 
 	// BeforeRemoval is called before DeleteRecords, retention or compaction removes records of a partition below an offset. An error
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
-	// Cut truncates topics whose old records the stores no longer need, such as those of tables. It returns the Position up to which an
-	// uncompacted topic loses its segments regardless of its retention, or zero for none. The catalog topic loses no segments, and is instead
-	// compacted up to its Position, as Rows says. Any goroutine may call Cut. It may be nil.
+	// Cut lets the log remove old records that the server no longer needs, such as the changes that a table has already stored. For a topic that is
+	// not compacted, it returns the Position up to which segments are removed regardless of retention, or zero to remove none. The catalog topic
+	// loses no segments, and is instead compacted up to the returned Position, with the log.Rows from the option Rows. Any goroutine may call Cut.
+	// It may be nil.
 	Cut func(log.TopicID) log.Position
-	// CutRoll bounds the age of the segments of the catalog, of log.TimeTopic and of topics without a cleanup policy, so that Cut finds
-	// closed segments.
+	// CutRoll is the age at which a segment is closed in the catalog topic, in log.TimeTopic and in topics without a cleanup policy. The option Cut
+	// can remove records only from closed segments.
 	CutRoll time.Duration
 
-	// HistoryStart returns the moment from which on PositionAt must be exact, so that appends keep their times after their records have
-	// left. Any goroutine may call it. It may be nil.
+	// HistoryStart returns the earliest time for which PositionAt must be exact. The log keeps the commit times of the appends since then, even
+	// after their records have been removed. Any goroutine may call it. It may be nil.
 	HistoryStart func() time.Time `json:"-"`
 
 	// HoldLimit is how long the log keeps an append for the next backup into a repository (log.Hold). Default 8 days, so that weekly
@@ -76,8 +79,9 @@ type Options struct {
 	// Released is called when the log stops keeping appends for a backup repository, because they are too old or too large. It may be nil.
 	Released func(log.Hold)
 
-	// Uncompacted is called by one goroutine when a partition cannot be compacted: once, until the cause changes or is gone.
-	// Partitions with damage are left as they are; the others are tried again. It may be nil.
+	// Uncompacted is called when a partition cannot be compacted. It is called again for that partition only after the error has changed or a
+	// compaction has succeeded. Compaction skips a damaged partition from then on, and retries any other. Only one goroutine calls it. It may be
+	// nil.
 	Uncompacted func(topic string, partition int32, err error)
 
 	// Repaired is called, by one goroutine at a time, after damage in a partition was repaired: its aborted transactions were rebuilt
@@ -87,10 +91,10 @@ type Options struct {
 	// Cluster makes the log a member of a cluster: the first member, if it has not joined one yet. Default: a single node.
 	Cluster *Cluster
 
-	slotsPerFile int // of the commit index and of aborted transactions, for tests
+	slotsPerFile int // entries per file in the commit index and the indexes of aborted transactions; for tests
 	roundKeys    int // the most keys in memory for one compaction; default maxCompactionKeys
 	txnIDs       int // the count at which idle transactional ids are evicted; default maxTxns
-	openFiles    int // of segments, after which a checkpoint closes them; default a fifth of the process's descriptors
+	openFiles    int // the number of open segment files above which a checkpoint closes them; default a fifth of the process's limit
 }
 
 // ByKey is the Options.Rows of a log without tables: every topic is compacted by its keys.
@@ -101,7 +105,7 @@ func (o Options) journal(dirs directories) journal.Options {
 	return journal.Options{FS: o.FS, Dir: dirs.journal, FileSize: o.JournalFileSize, Spares: (&diskMonitor{opts: &o}).spares()}
 }
 
-// maxPayload is the size at which an append is cut into several journal entries.
+// maxPayload returns the largest payload of a journal entry, in bytes. A larger append is split over several entries.
 func (o *Options) maxPayload() int {
 	return int(min(o.JournalFileSize/2, limit.Journal)) - journal.EntryHeaderSize
 }
@@ -125,7 +129,7 @@ const (
 	// from the page cache.
 	keptShare            = 4
 	defaultCleanInterval = 15 * time.Second
-	// minJournalFileSize leaves room for an entry of half a file.
+	// minJournalFileSize is the smallest allowed JournalFileSize. A journal entry may take up to half a file.
 	minJournalFileSize = 32 * limit.KiB
 )
 

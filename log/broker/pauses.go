@@ -16,9 +16,9 @@ const (
 	shortestPause      = time.Second
 )
 
-// pauseDetector finds the gaps between the readings of the clock. The zero value finds none.
+// pauseDetector detects that the process was paused, from a long gap between two readings of the clock. The zero value detects nothing.
 type pauseDetector struct {
-	// mark returns the append that follows a pause, or nil.
+	// mark returns the append to write first after a pause, or nil for none. While mark itself is nil, pauses are ignored.
 	mark  func(s *state, now int64) *item
 	last  int64 // the last reading, in Unix nanoseconds
 	isDue bool  // a pause has ended, and its append is not queued yet
@@ -31,7 +31,8 @@ func (p *pauseDetector) note(now int64) {
 	p.last = now
 }
 
-// watchPauses reads the clock until ctx ends.
+// watchPauses reads the clock every pauseCheckInterval until ctx ends, so that an idle period without appends is not taken for a pause of the
+// process.
 func (b *Broker) watchPauses(ctx context.Context) {
 	if b.opts.AfterPause == nil {
 		return
@@ -40,7 +41,8 @@ func (b *Broker) watchPauses(ctx context.Context) {
 	for {
 		q.mu.Lock()
 		q.mu.pauses.note(q.clock.Now().UnixNano())
-		q.mu.pauses.mark = b.markPause // It is set after the first reading, so that the start does not count as a pause.
+		// Setting mark enables detection. That follows the first reading, so that the server's start does not count as a pause.
+		q.mu.pauses.mark = b.markPause
 		q.mu.Unlock()
 		if !clock.Sleep(ctx, pauseCheckInterval) {
 			return

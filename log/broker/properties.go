@@ -22,7 +22,8 @@ type property struct {
 
 func (c propertiesChanged) kind() eventKind { return eventProperties }
 
-// apply is called only for journal entries of a release that kept no history. Newer releases write the change with its time (timedEvent).
+// apply changes the properties, and marks log.History as incomplete up to this point. It is called only for journal entries from a release that
+// kept no history of such changes. Newer releases wrap the change in a timedEvent.
 func (c propertiesChanged) apply(s *state) {
 	s.history.Unrecorded = s.stamp(s.time)
 	s.setProperties(s.properties.With(c.values()))
@@ -81,14 +82,15 @@ func encodeProperties(e *encoder, values map[string][]byte) {
 	all.encode(e)
 }
 
-// Properties: see log.PropertyStore.
+// Properties implements log.PropertyStore. It returns the properties as of their last durable change.
 func (b *Broker) Properties() *log.Properties {
 	b.durable.mu.RLock()
 	defer b.durable.mu.RUnlock()
 	return b.durable.mu.state.properties
 }
 
-// ChangeProperties: see log.PropertyStore.
+// ChangeProperties implements log.PropertyStore. It calls decide with the newest properties, and returns once the changes that decide returns are
+// durable.
 func (b *Broker) ChangeProperties(ctx context.Context, decide func(*log.Properties) (map[string][]byte, error)) error {
 	ticket, err := b.sequencer.change(b.leadership, func(s *state) ([]event, error) {
 		set, err := decide(s.properties)
@@ -98,7 +100,7 @@ func (b *Broker) ChangeProperties(ctx context.Context, decide func(*log.Properti
 		if err := s.properties.Check(set); err != nil {
 			return nil, err
 		}
-		// An empty change is still written and waited for, because the properties that decide has seen may not be durable yet.
+		// Even an empty change is written and waited for, because the function decide may have seen properties that are not durable yet.
 		var change propertiesChanged
 		for _, name := range slices.Sorted(maps.Keys(set)) {
 			change = append(change, property{name, slices.Clone(set[name])})

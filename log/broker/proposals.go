@@ -15,10 +15,11 @@ import (
 // be (supersede), or its writer is told after undecidedTimeout that the outcome is unknown (failUndecided).
 
 const (
-	// proposalSize is the size up to which items share an entry. Members write one entry while they receive the next.
+	// proposalSize is the size in bytes up to which appends share one Raft entry. The limit lets a follower write one entry while it receives the
+	// next.
 	proposalSize = 2 << 20
-	// maxRoundsInFlight is how many calls of write may wait for a majority. Meanwhile further appends gather, as they do during a single
-	// node's sync.
+	// maxRoundsInFlight is how many groups of appends, each from one call of member.write, may wait for a majority at once. Further appends gather
+	// into the next group meanwhile, as they do during a single node's sync.
 	maxRoundsInFlight = 2
 	// stopTimeout is how long a member that stops waits for the outcome of its writes.
 	stopTimeout = 2 * time.Second
@@ -28,11 +29,11 @@ const (
 type proposal struct {
 	// items take effect when the entry is applied. Of the entries of a large append, only the last has an item.
 	items []*item
-	size  int  // of the payload
-	last  bool // the entry is the last of one call of write
+	size  int  // the size of the entry's payload, in bytes
+	last  bool // the entry is the last of those that one call of member.write proposed
 }
 
-// write implements writer: it proposes all the items, and returns when more may be proposed.
+// write implements writer. It proposes all the items to Raft, and returns once fewer than maxRoundsInFlight groups are waiting for a majority.
 func (m *member) write(items []*item, l *leadership) (int, error) {
 	b := m.broker
 	proposals, payloads, err := encodeProposals(items, b.opts.maxPayload())
@@ -54,7 +55,7 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 	if err := m.node.Propose(m.stopping, l.term, payloads); err != nil { // Raft has accepted none of the payloads
 		b.publishing.Lock()
 		defer b.publishing.Unlock()
-		if !l.superseded { // otherwise supersede has refused them already
+		if !l.superseded { // If a later term has begun, supersede has already refused the items.
 			l.proposed = l.proposed[:len(l.proposed)-len(proposals)]
 			b.refuse(items, log.ErrNotLeader)
 		}
@@ -67,8 +68,8 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 	return len(items), nil
 }
 
-// encodeProposals divides items among entries, and returns a proposal and a payload for each entry. An append above proposalSize gets an
-// entry of its own, and an append above most bytes is cut into several.
+// encodeProposals divides items among Raft entries, and returns a proposal and a payload for each entry. An append that is larger than proposalSize
+// gets an entry of its own. An append that exceeds the parameter most, the limit of a payload in bytes, is split over several entries.
 func encodeProposals(items []*item, most int) (proposals []proposal, payloads [][]byte, err error) {
 	add := func(p []byte) error {
 		proposals, payloads = append(proposals, proposal{size: len(p)}), append(payloads, p)
@@ -99,7 +100,8 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 	return proposals, payloads, nil
 }
 
-// awaitRounds waits until no more than most calls of write have entries that are not applied, or until the term as leader has ended.
+// awaitRounds waits until the number of proposed groups of appends that Raft has not fully applied is no more than the parameter most. It also
+// returns when this node steps down or stops.
 func (m *member) awaitRounds(l *leadership, most int) {
 	for {
 		rounds := 0
@@ -123,10 +125,10 @@ func (m *member) awaitRounds(l *leadership, most int) {
 	}
 }
 
-// idle implements writer. Raft marks its journal itself.
+// idle implements writer, and does nothing. Raft itself writes the empty entry that proves that the journal's previous entry was synced.
 func (m *member) idle() error { return nil }
 
-// finish implements writer.
+// finish implements writer. On the leader, it waits until Raft has applied all proposed entries.
 func (m *member) finish() error {
 	if leader := m.broker.leaderHandle(); leader != nil {
 		m.awaitRounds(leader.leadership, 0)
@@ -134,8 +136,9 @@ func (m *member) finish() error {
 	return nil
 }
 
-// applyOwn applies an entry if this node has proposed it. Only one node proposes in a term, so the entries of that term come in the order of
-// the proposals, and the first entry of a later term proves that the rest will never come.
+// applyOwn applies a committed entry if this node has proposed it, and reports whether it has. Only one node proposes in a term, so the entries of
+// that term are committed in the order of this node's proposals. The first entry of a later term proves that the remaining proposals will never be
+// committed.
 func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	b := m.broker
 	b.publishing.Lock()
@@ -147,7 +150,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	case e.Term != l.term:
 		m.supersede(l)
 		return false, nil
-	case len(e.Payload) == 0: // Raft's own entry neither begins nor completes an append.
+	case len(e.Payload) == 0: // An empty entry is Raft's own, and neither begins nor completes an append.
 		m.advance(e, m.lastCompleteIndex == e.Index-1)
 		return true, nil
 	case len(l.proposed) == 0 || l.proposed[0].size != len(e.Payload):
@@ -168,8 +171,8 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	return true, nil
 }
 
-// supersede refuses the remaining writes of a term as leader, once an entry of a later term is applied, and resets the sequencer to the
-// durable state. The caller holds publishing.
+// supersede refuses the uncommitted writes of l, a term in which this node led, and resets the sequencer to the durable state. It is called once an
+// entry of a later term is applied, which proves that those writes are lost. The caller holds Broker.publishing.
 func (m *member) supersede(l *leadership) {
 	lost := m.broker.sequencer.setLeadership(nil)
 	for _, p := range l.proposed {
@@ -180,8 +183,8 @@ func (m *member) supersede(l *leadership) {
 	m.broker.revert(lost, errs.New(errs.Unavailable, "a new leader has discarded the write: %w", log.ErrNotLeader))
 }
 
-// failUndecided tells the writers of a leadership that has ended that their outcome is unknown. A nil l means the last leadership. Their entries may
-// still be applied.
+// failUndecided fails the pending writes of l, an ended term as leader, with log.ErrUndecided. Their outcome is unknown, because Raft may still
+// commit their entries. A nil l means this node's last term as leader.
 func (m *member) failUndecided(l *leadership) {
 	b := m.broker
 	b.publishing.Lock()
@@ -192,7 +195,7 @@ func (m *member) failUndecided(l *leadership) {
 	}
 	for _, p := range last.proposed {
 		for _, it := range p.items {
-			it.entry.Attachment = nil // its writer frees what it refers to
+			it.entry.Attachment = nil // The writer frees the attachment's memory once its ticket is done, so readers must not get it.
 			it.complete(log.ErrUndecided)
 		}
 	}

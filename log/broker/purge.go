@@ -15,9 +15,9 @@ import (
 	"github.com/miracledb/miracledb/log/segment"
 )
 
-// An erasure must remove a key's bytes from the disk, without waiting for retention. This file has the log's part of that: PurgeRecords
-// rewrites segments without the erased records, PurgeJournal retires the journal files that have them, and Sweep waits until the old files
-// are deleted.
+// An erasure removes all data of one key, and must remove its bytes from the disk without waiting for retention. This file has the log's part of
+// that. PurgeRecords rewrites segments without the erased records, PurgeJournal removes the journal files that have them, and Sweep waits until the
+// old files are deleted.
 
 // purgePause is the pause before each checkpoint of PurgeJournal.
 const purgePause = 500 * time.Millisecond
@@ -41,9 +41,10 @@ func (b *Broker) PurgeJournal(ctx context.Context) error {
 	}
 }
 
-// PurgeRecords rewrites the segments whose base offset is less than below. It replaces each data batch by the result of remove, which drops
-// the erased records with record.Filter. A batch that becomes empty is kept, because it carries the state of its producer and transaction.
-// The records of open transactions are kept too.
+// PurgeRecords removes erased records from the segments of p whose base offset is less than the parameter below. It replaces each data batch with
+// the result of the function remove, which drops records with record.Filter. A batch that becomes empty is kept, because it carries the state of
+// its producer and transaction. The records of open transactions are kept too.
+//
 // Errors: Conflict while the holder of a pin, such as a backup, has yet to read one of those segments.
 func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64, remove func(record.Batch, log.Effect) ([]byte, error)) error {
 	b.rewriting.Lock()
@@ -68,14 +69,15 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 		return err
 	}
 	last := infos[len(infos)-1]
-	if last.Last > b.pins.lowestSequence() { // unlike compaction, this ignores transactions that were open at the pin: they lose no record
+	// Unlike compaction, a purge need not wait for the transactions that were open at the lowest pin, because they lose no record.
+	if last.Last > b.pins.lowestSequence() {
 		return errs.New(errs.Conflict, "%s has yet to read the records", b.pins.lowestHolder())
 	}
 	if err := b.beforeRemoval(ctx, p, last.Next); err != nil {
 		return err
 	}
 	b.durable.evictBelow(p, last.Next)
-	pace := compaction{lastSleep: time.Now()} // It only throttles the work.
+	pace := compaction{lastSleep: time.Now()} // This value serves only for its method throttle, which limits the CPU use.
 	found := effectFinder{broker: b, partition: p, store: store, segments: infos}
 	edit := func(batch record.Batch) ([]byte, error) {
 		if err := pace.throttle(ctx); err != nil || batch.Control() || batch.Count == 0 {
@@ -122,8 +124,8 @@ func (b *Broker) purgeSegment(ctx context.Context, store *segment.Store, base in
 	return err
 }
 
-// Sweep waits until the segments have everything that is durable, and all obsolete files are removed. Errors: Conflict while a pin keeps one
-// of the topics although it was dropped, and the error of a deletion that has failed.
+// Sweep waits until every durable append is in the segments, and all obsolete files are deleted. Errors: Conflict if one of the given topics was
+// dropped but a pin still keeps its files; the error of any deletion that has failed.
 func (b *Broker) Sweep(ctx context.Context, topics ...log.TopicID) error {
 	if err := b.Checkpoint(ctx); err != nil {
 		return err
@@ -140,7 +142,7 @@ func (b *Broker) Sweep(ctx context.Context, topics ...log.TopicID) error {
 	return nil
 }
 
-// lowestHolder describes the holder of the lowest pin.
+// lowestHolder describes, for an error message, the reader that has pinned the oldest Position of the log.
 func (p *pins) lowestHolder() string {
 	lowest, _ := p.lowest()
 	p.mu.Lock()

@@ -22,13 +22,13 @@ import (
 
 const (
 	defaultReadBytes = int(limit.MiB)
-	// maxReadBytes bounds what one Read takes memory for, whatever a client asks.
+	// maxReadBytes bounds the memory that one Read allocates, whatever size a client asks for.
 	maxReadBytes = int(limit.KafkaRequest)
-	// historyAppends is how many slots of the commit index are looked at for one piece of ReadFrom.
+	// historyAppends is the most appends that one call of ReadFrom reads from the commit index.
 	historyAppends = 1024
 )
 
-// Read: see log.Log.
+// Read implements log.Log. It returns durable record batches of a partition, beginning with the batch that holds offset.
 func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim log.ReadLimit) ([]byte, error) {
 	maxBytes := min(lim.MaxBytes, maxReadBytes)
 	if maxBytes <= 0 {
@@ -40,7 +40,7 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 	wantsDropped := ps == nil && lim.IncludeDeleted
 	switch {
 	case wantsDropped && v != nil && (v.store != nil || v.find(offset) >= 0):
-		// A pin has kept the dropped partition's records, on disk or in the tail.
+		// The partition was dropped, but a reader's pin has kept its records, on disk or in memory.
 	case ps == nil:
 		d.mu.RUnlock()
 		return nil, admission.UnknownPartition(p)
@@ -52,7 +52,8 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 		return nil, nil
 	}
 	if i := v.find(offset); i >= 0 {
-		batches := slices.Clone(v.tail[i:endWithinBytes(v.tail, i, maxBytes)]) // a copy, because eviction clears the tail in place
+		// The slice is copied, because eviction clears its elements in place once the lock is released.
+		batches := slices.Clone(v.tail[i:endWithinBytes(v.tail, i, maxBytes)])
 		d.mu.RUnlock()
 		return readTail(batches, offset, maxBytes, lim.Memory), nil
 	}
@@ -63,16 +64,16 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 		bounds, berr := d.bounds(p)
 		switch {
 		case berr != nil:
-			return nil, berr // dropped meanwhile
+			return nil, berr // The partition was dropped during the read.
 		case err == nil && offset < bounds.Start:
-			return nil, admission.OutOfRange(p, offset, bounds.Start, bounds.End) // its file is gone
+			return nil, admission.OutOfRange(p, offset, bounds.Start, bounds.End) // The offset's segment has been removed.
 		}
 	}
 	return out, d.noteDamage(p, offset, err)
 }
 
-// Section returns the file range that holds what Read would return. ok is false when only Read can answer, or Read is as fast. The memory
-// taken from lim is released before it returns.
+// Section returns the range of a segment file that holds what Read would return, so that the caller can send the bytes straight from the file. ok
+// is false if only Read can answer, or if Read is as fast. Any buffer from lim.Memory is no longer in use when Section returns.
 func (b *Broker) Section(p log.Partition, offset int64, lim log.ReadLimit) (_ log.Section, ok bool) {
 	d := b.durable
 	d.mu.RLock()
@@ -86,14 +87,15 @@ func (b *Broker) Section(p log.Partition, offset int64, lim log.ReadLimit) (_ lo
 	return store.Section(offset, lim.MaxBytes, lim.Memory)
 }
 
-// readTail copies whole record batches from memory, from the one that holds offset on.
+// readTail copies whole record batches from the cache in memory, beginning with the batch that holds offset. It copies at least one batch, and
+// otherwise at most maxBytes.
 func readTail(batches []tailBatch, offset int64, maxBytes int, memory func(n int) []byte) []byte {
 	var out []byte
 	for i := range batches {
 		for rest := batches[i].bytes; len(rest) > 0; {
 			h, err := record.ParseHeader(rest)
 			if err != nil {
-				return out // unreachable: Submit has parsed the batch
+				return out // This is unreachable, because Submit has already parsed the batch.
 			}
 			n := len(h.Bytes)
 			if h.LastOffset() < offset {
@@ -118,7 +120,7 @@ func readTail(batches []tailBatch, offset int64, maxBytes int, memory func(n int
 	return out
 }
 
-// tailSize is the bytes of batches.
+// tailSize returns the total size of the batches, in bytes.
 func tailSize(batches []tailBatch) (size int) {
 	for i := range batches {
 		size += len(batches[i].bytes)
@@ -126,7 +128,7 @@ func tailSize(batches []tailBatch) (size int) {
 	return size
 }
 
-// endWithinBytes returns the end index of the batches from i on that fill maxBytes. It includes the first batch that exceeds the limit.
+// endWithinBytes returns the smallest index end for which batches[i:end] exceeds maxBytes, or len(batches) if there is none.
 func endWithinBytes(batches []tailBatch, i, maxBytes int) int {
 	for size := 0; i < len(batches) && size <= maxBytes; i++ {
 		size += len(batches[i].bytes)
@@ -134,8 +136,9 @@ func endWithinBytes(batches []tailBatch, i, maxBytes int) int {
 	return i
 }
 
-// ReadFrom: see log.Log. Recent entries come from memory, with their attachments. Older entries come from the segments, without the batches
-// of topics whose files are gone. An append that was larger than a journal entry has its batches cut into the pieces that were written.
+// ReadFrom implements log.Log. It returns the durable appends after a Position, in order, and waits if there are none. Recent appends come from
+// memory, with their log.Entry.Attachment. Older appends come from the segments, without the batches of topics whose files are gone. If an append
+// was too large for one journal entry, its batches are returned as the pieces in which they were written.
 func (b *Broker) ReadFrom(ctx context.Context, after log.Position, maxBytes int) ([]log.Entry, error) {
 	if maxBytes <= 0 {
 		maxBytes = defaultReadBytes
@@ -185,7 +188,7 @@ func (d *durable) tailFromLocked(sequence uint64, maxBytes int) []log.Entry {
 	return out
 }
 
-// commitsOf reads the markers of an append that commit a transaction.
+// commitsOf returns the offset ranges of the Kafka transactions that an append commits, as its commit markers state them.
 func commitsOf(e *log.Entry) (out []log.TxnRange) {
 	if len(e.Effective()) == len(e.Batches) {
 		return nil
@@ -193,7 +196,7 @@ func commitsOf(e *log.Entry) (out []log.TxnRange) {
 	for i := range e.Batches {
 		for b, err := range record.Batches(e.Batches[i].Batch) {
 			if err != nil {
-				return out // unreachable: the batch was parsed when it was appended
+				return out // This is unreachable, because the batch was parsed when it was appended.
 			}
 			if r, commit, ok := record.Marker(b, e.Batches[i].Partition); ok && commit {
 				out = append(out, r)
@@ -203,7 +206,8 @@ func commitsOf(e *log.Entry) (out []log.TxnRange) {
 	return out
 }
 
-// readHistory reads entries through the commit index.
+// readHistory reads appends that have left memory, from the given sequence on. It looks up their batches in the commit index, and reads them from
+// the segments.
 func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error) {
 	if first, _ := b.commits.Bounds(); sequence < first {
 		return nil, errs.New(errs.NotFound, "%w: append %d was requested, and the oldest retained is %d", log.ErrHistoryRemoved, sequence, first)
@@ -262,11 +266,11 @@ type run struct {
 	base     int64
 	position uint32
 	length   int64
-	bytes    []byte // nil if the original bytes are gone
+	bytes    []byte // nil if the segment was removed or rewritten since those appends
 	used     int64  // how many bytes runs.next has returned
 }
 
-// runs merges the batches of many appends into few reads. It has the runs of each partition in order.
+// runs combines the batches of many appends into few disk reads. For each partition, it has the contiguous file ranges to read, in order.
 type runs map[log.Partition][]*run
 
 func (rs runs) add(r commits.Ref) {
@@ -282,7 +286,7 @@ func (rs runs) read(d *durable) error {
 	for p, of := range rs {
 		store := d.store(p)
 		if store == nil {
-			continue // of a topic that is gone
+			continue // The topic was dropped, and its files are gone.
 		}
 		for _, one := range of {
 			var err error
@@ -297,8 +301,8 @@ func (rs runs) read(d *durable) error {
 	return nil
 }
 
-// next returns the bytes of r. The refs must be requested in the order in which they were added. If retention or compaction has removed
-// records of r, next returns the remaining ones and sets thinned. If the topic is gone, it returns nothing.
+// next returns the bytes of the batch that r refers to. The batches must be requested in the order in which they were passed to add. If retention
+// or compaction has removed some of the batch's records, it returns the remaining ones and sets thinned. If the topic is gone, it returns no bytes.
 func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err error) {
 	of := rs[r.Partition]
 	if of[0].used == of[0].length {
@@ -330,7 +334,8 @@ func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err erro
 	return p, left < r.Records, nil
 }
 
-// OffsetForTime: see log.Log.
+// OffsetForTime implements log.Log. It returns the offset and timestamp of the first record whose timestamp is at least ms, or -1 and -1 if there
+// is none.
 func (b *Broker) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int64, err error) {
 	d := b.durable
 	d.mu.RLock()
@@ -341,7 +346,8 @@ func (b *Broker) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int
 	}
 	from := ps.start
 	d.mu.RUnlock()
-	// The segments are searched again before each batch of the tail, because batches may leave the tail during the search.
+	// The search covers the segments, and then the newest batches in memory. It returns to the segments before each of those batches, because
+	// batches may be evicted from memory during the search.
 	for {
 		if store := d.store(p); store != nil {
 			end := store.End()
@@ -370,19 +376,21 @@ func (b *Broker) OffsetForTime(p log.Partition, ms int64) (offset, timestamp int
 	}
 }
 
-// PositionOf returns the Position of the append that wrote an offset, or zero if the partition has no records at or below it. The log
-// forgets an append once all its records are gone. The result is then an estimate, which lies between the forgotten append and the
+// PositionOf returns the Position of the append that wrote an offset, or zero if the partition has no records at or below it. Once all records of
+// an append are gone, the log forgets its Position. The result for such an append is an estimate: it lies between the true Position and that of the
 // partition's previous append that is still known.
 func (b *Broker) PositionOf(p log.Partition, offset int64) (log.Position, error) {
 	return b.positionOfOffset(p, offset, false)
 }
 
-// PositionOfGivenUp implements log.Log.
+// PositionOfGivenUp implements log.Log. It is like PositionOf, but also accepts an offset below the partition's start, if that record is still on
+// disk.
 func (b *Broker) PositionOfGivenUp(p log.Partition, offset int64) (log.Position, error) {
 	return b.positionOfOffset(p, offset, true)
 }
 
-// LastWrite implements log.Log.
+// LastWrite implements log.Log. It returns the Position of the newest append that wrote one of the topic's retained records, or zero if there is
+// none.
 func (b *Broker) LastWrite(topic log.TopicID) (last log.Position) {
 	t, _ := b.TopicByID(topic)
 	for i := range t.Partitions {
@@ -391,7 +399,7 @@ func (b *Broker) LastWrite(topic log.TopicID) (last log.Position) {
 		if err != nil || bounds.Start >= bounds.End {
 			continue
 		}
-		// An error means that the record has just expired, so it was written long ago.
+		// An error means that the record has just expired. It is ignored, because such a record was written long ago.
 		if at, _ := b.PositionOf(p, bounds.End-1); last.Less(at) {
 			last = at
 		}
@@ -432,10 +440,11 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 		return log.Position{}, errs.New(errs.Internal, "offset %d of %s partition %d is in no segment", offset, p.Topic, p.Index)
 	}
 	_, end := b.commits.Bounds()
-	// A segment's index names a sequence within SequenceStride of the append. An index that was rebuilt after its file was lost may name an
-	// earlier one, so the search widens.
+	// The segment's index has given a sequence that normally lies at most SequenceStride before the append. It may lie further back if that index
+	// was lost and rebuilt, so each round scans more of the commit index.
 	for count := segment.SequenceStride; ; count *= 16 {
-		// c is the last scanned append that wrote to p at or below offset. passed says that the scan has reached one above offset.
+		// c is the last scanned append that wrote to p at or below offset. The result passed is true if the scan has reached an append that wrote
+		// to p above offset.
 		c, ok, passed, err := b.commits.LastFor(p, offset, sequence, count)
 		if err != nil {
 			return log.Position{}, err
@@ -450,7 +459,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 			return c.Position, nil
 		}
 		if passed {
-			return b.positionOf(sequence) // the append has left the index
+			return b.positionOf(sequence) // The append was pruned from the commit index, so the result is an estimate.
 		}
 		if sequence+uint64(count) >= end {
 			return log.Position{}, errs.New(errs.Corrupt, "offset %d of %s partition %d has no append in the commit index", offset, p.Topic, p.Index)
@@ -458,7 +467,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 	}
 }
 
-// positionOf returns the Position of an append that the commit index has.
+// positionOf returns the Position of the append with the given sequence, from the commit index.
 func (b *Broker) positionOf(sequence uint64) (log.Position, error) {
 	got, err := b.commits.Read(sequence, 1)
 	if err != nil || len(got) == 0 {
@@ -467,7 +476,8 @@ func (b *Broker) positionOf(sequence uint64) (log.Position, error) {
 	return got[0].Position, nil
 }
 
-// EndAt implements log.Log with a binary search, which works because Positions never decrease along a partition's offsets.
+// EndAt implements log.Log. It returns the end offset that a partition had at a Position. A binary search finds it, because Positions never
+// decrease along a partition's offsets.
 func (b *Broker) EndAt(p log.Partition, at log.Position) (int64, error) {
 	bounds, err := b.Bounds(p)
 	if err != nil || !at.Less(b.End()) {
@@ -486,8 +496,8 @@ func (b *Broker) EndAt(p log.Partition, at log.Position) (int64, error) {
 	return bounds.Start + int64(n), err
 }
 
-// PositionAt: see log.Log. A time before the first append returns the zero Position, or ErrHistoryRemoved when older appends are no longer
-// kept.
+// PositionAt implements log.Log. It returns the Position of the last append at or before t. For a time before the first known append, it returns
+// the zero Position, or ErrHistoryRemoved if older appends have been removed.
 func (b *Broker) PositionAt(t time.Time) (log.Position, error) {
 	d := b.durable
 	d.mu.RLock()

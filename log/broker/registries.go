@@ -51,13 +51,13 @@ func (p *pins) persistent() map[string]log.Position {
 	return all
 }
 
-// lowest is the lowest pin; ok is false when there is none.
+// lowest returns the oldest pinned Position. ok is false if there is no pin.
 func (p *pins) lowest() (lowest log.Position, ok bool) { return p.lowestOf(true) }
 
-// lowestExceptBackups is lowest without the pins of backups.
+// lowestExceptBackups returns the oldest Position that a reader other than a backup has pinned. ok is false if there is none.
 func (p *pins) lowestExceptBackups() (lowest log.Position, ok bool) { return p.lowestOf(false) }
 
-// lowestOf returns the lowest pin. It counts the pins of backups only if holds is set.
+// lowestOf returns the oldest pinned Position. It counts the pins of backups only if the parameter holds is true.
 func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +72,8 @@ func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
 	return lowest, ok
 }
 
-// producerBlock is how many producer ids one journal item allocates; what is left of a block at a restart or a change of leader is skipped.
+// producerBlock is how many producer ids are reserved with one write to the journal. The unused ids of a block are skipped after a restart or a
+// change of leader.
 const producerBlock = 1000
 
 // producerIDs hands out ids from a block that is durably allocated.
@@ -80,7 +81,7 @@ type producerIDs struct {
 	mu struct {
 		sync.Mutex
 		next, limit int64
-		refilling   chan struct{} // closed when the refill under way has ended
+		refilling   chan struct{} // closed when the pending reservation of a block ends; nil if there is none
 	}
 }
 

@@ -17,8 +17,8 @@ import (
 // checkpoint the flusher therefore first takes segments and dropped topics out of its state (retire, purgeableTopics), then saves the snapshot, and
 // then queues the deletions (removeLater). A separate goroutine performs them (removeLoop).
 
-// retire takes out of their stores the segments that are below their partition's start offset and that no pin keeps. If the process ends
-// before the snapshot, replay moves the start offsets again.
+// retire detaches and returns the segments that are below their partition's start offset and that no reader has pinned. It does not delete their
+// files. If the process ends before the next snapshot, recovery moves the start offsets again.
 func (f *flusher) retire() (gone segment.Retired) {
 	starts, kept := f.removable(), f.removableThrough()
 	for p, start := range starts {
@@ -32,7 +32,7 @@ func (f *flusher) retire() (gone segment.Retired) {
 	return gone
 }
 
-// purgeableTopics returns the dropped topics that no pin keeps.
+// purgeableTopics returns the dropped topics whose files may be deleted, because no reader has pinned a Position before the drop.
 func (f *flusher) purgeableTopics(c *checkpoint) map[log.TopicID]bool {
 	gone := map[log.TopicID]bool{}
 	lowest, pinned := f.pins.lowest()
@@ -78,8 +78,9 @@ func (f *flusher) awaitRemovals(ctx context.Context) error {
 	}
 }
 
-// removeLoop runs the queued deletions in order until ctx ends. It has its own goroutine, because deleting a terabyte takes minutes, in which the
-// flusher could not flush. A failed deletion is retried with the next ones. Files that remain are deleted at the next start.
+// removeLoop runs the queued deletions of files in order, until ctx ends. It has its own goroutine, because deleting a terabyte takes minutes, and
+// would block the flusher for that long. A failed deletion is retried when further deletions are queued. Files that remain at shutdown are deleted
+// at the next start.
 func (f *flusher) removeLoop(ctx context.Context) {
 	for {
 		select {
@@ -108,12 +109,12 @@ func (f *flusher) removeLoop(ctx context.Context) {
 	}
 }
 
-// partitionDirName matches the names that Options.segments gives.
+// partitionDirName matches the name of a partition's directory: the topic id and the partition index, as Options.segments formats them.
 var partitionDirName = regexp.MustCompile(`^[0-9a-f]{32}-[0-9]+$`)
 
-// findUnclaimed lists the partition directories that the snapshot does not name. A replay may divide their records into other files than
-// before, and an erasure would never reach the files that are left over. So each directory is swept when the replay opens its store, or else
-// removed at the end of the replay.
+// findUnclaimed lists in f.unclaimed the partition directories that the snapshot does not name, because they were created after it. The replay of
+// the journal may divide their records among files differently than before the crash. Leftover files would then keep records that an erasure never
+// reaches. Each such directory is therefore cleaned when the replay first writes to it, or else removed at the end of the replay.
 func (f *flusher) findUnclaimed() error {
 	names, err := f.opts.FS.List(f.dirs.partitions)
 	if err != nil {
@@ -131,7 +132,8 @@ func (f *flusher) findUnclaimed() error {
 	return nil
 }
 
-// removeUnclaimed deletes the directories that the replay has not written to. A member that applies more of its journal later writes them again.
+// removeUnclaimed deletes the partition directories that neither the snapshot names nor the replay has written to. If a cluster member later
+// applies more of its journal, it creates them again.
 func (f *flusher) removeUnclaimed() error {
 	for dir := range f.unclaimed {
 		if err := f.opts.FS.RemoveAll(dir); err != nil {

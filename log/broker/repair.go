@@ -12,8 +12,8 @@ import (
 // A partition's aborted index is the files that list its aborted transactions. It is derived from the records, so the reader that finds it
 // damaged rebuilds it. The rebuilt list goes into the state in memory, which answers all queries until the flusher has written it to new files.
 
-// abortedIn lists about room aborted transactions with records in the offsets [from, to). Unlike durable.abortedIn, it repairs a damaged
-// aborted index.
+// abortedIn lists the aborted transactions with records in the offsets [from, upTo). upTo is less than to if the list has reached the approximate
+// limit given by the parameter room. Unlike durable.abortedIn, it rebuilds the partition's index of aborted transactions if that is damaged.
 func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []log.AbortedTxn, upTo int64, err error) {
 	if txns, upTo, err = b.durable.abortedIn(p, from, to, room); !errs.Is(err, errs.Corrupt) {
 		return txns, upTo, err
@@ -22,7 +22,7 @@ func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []lo
 	defer b.repairing.Unlock()
 	txns, upTo, damage := b.durable.abortedIn(p, from, to, room)
 	if !errs.Is(damage, errs.Corrupt) {
-		return txns, upTo, damage // repaired meanwhile
+		return txns, upTo, damage // Another reader has rebuilt the index meanwhile.
 	}
 	if err := b.repairAborted(p); err != nil {
 		return nil, from, errs.New(errs.Corrupt, "%w; they cannot be rebuilt: %w", damage, err)
@@ -34,8 +34,8 @@ func (b *Broker) abortedIn(p log.Partition, from, to int64, room int) (txns []lo
 	return b.durable.abortedIn(p, from, to, room)
 }
 
-// repairAborted reads all records of a partition, and has the state hold all its aborted transactions until the flusher has written
-// them to new files.
+// repairAborted rebuilds a partition's list of aborted transactions by reading all its records. The whole list stays in memory until the flusher
+// has written it to new index files.
 func (b *Broker) repairAborted(p log.Partition) error {
 	known := abortedRecords{open: map[int64]log.AbortedTxn{}}
 	for {
@@ -43,10 +43,10 @@ func (b *Broker) repairAborted(p log.Partition) error {
 		ps := b.durable.mu.state.partitions[p]
 		if ps == nil {
 			b.durable.mu.RUnlock()
-			return nil // dropped
+			return nil // The partition was dropped.
 		}
 		start := ps.start
-		rebuilt := partitionState{next: ps.next, open: maps.Clone(ps.open)} // a private copy, which receives the list
+		rebuilt := partitionState{next: ps.next, open: maps.Clone(ps.open)} // This private copy receives the rebuilt list.
 		b.durable.mu.RUnlock()
 		if err := known.read(b, p, max(start, known.next), rebuilt.next); err != nil {
 			return err
@@ -62,7 +62,7 @@ func (b *Broker) repairAborted(p log.Partition) error {
 type abortedRecords struct {
 	next  int64
 	ended []log.AbortedTxn
-	open  map[int64]log.AbortedTxn // by producer, up to its last record so far
+	open  map[int64]log.AbortedTxn // by producer, the transaction whose marker the scan has not reached yet
 }
 
 func (k *abortedRecords) read(l log.Log, p log.Partition, from, to int64) error {
@@ -88,7 +88,8 @@ func (k *abortedRecords) read(l log.Log, p log.Partition, from, to int64) error 
 	return r.Err()
 }
 
-// addTo adds the collected transactions to ps. It also adds those that have no marker and are not open, because a restore has aborted them.
+// addTo adds the collected aborted transactions to ps. It also adds each transaction that has no marker although ps does not list it as open. A
+// restore has aborted such a transaction without writing a marker.
 func (k *abortedRecords) addTo(ps *partitionState) {
 	for _, t := range k.ended {
 		ps.abort(t.Producer, t.First, t.Last, 0)
@@ -101,9 +102,9 @@ func (k *abortedRecords) addTo(ps *partitionState) {
 	ps.sortAborted()
 }
 
-// setAborted gives the state the complete list of a partition's aborted transactions: those in known, which were rebuilt from the
-// records below known.next, and the later transactions that the state already has. It returns false if the segments extend beyond
-// known.next, because the flusher may then have removed later transactions from the state. The caller must read on and try again.
+// setAborted installs the complete list of a partition's aborted transactions in memory. The parameter known has those that were rebuilt from the
+// records below known.next, and the later ones are already in memory. It returns false if the segments extend beyond known.next, because the
+// flusher may then have moved some later transactions from memory to the damaged files. The caller must then read further records and try again.
 func (d *durable) setAborted(p log.Partition, known *partitionState) (ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -125,7 +126,7 @@ func (d *durable) setAborted(p log.Partition, known *partitionState) (ok bool) {
 	return true
 }
 
-// allAborted reports whether the state holds all aborted transactions of a partition, because their files are damaged.
+// allAborted reports whether all aborted transactions of a partition are held in memory, because their index on disk is damaged.
 func (d *durable) allAborted(p log.Partition) bool {
 	d.mu.RLock()
 	defer d.mu.RUnlock()

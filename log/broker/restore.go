@@ -21,31 +21,34 @@ import (
 // being used in a record must not be allocated again.
 const restoredProducerGap = 1 << 20
 
-// Restore builds a new log in opts.Dir from entries in their original order, as ReadFrom returned them, with the same Positions, offsets,
-// times, terms and indexes. Later appends are in the next epoch, with a higher leader epoch. It returns the last Position restored.
+// Restore builds a new log in opts.Dir from the appends of a backup, and returns the last Position restored. entries must yield them in their
+// original order, as ReadFrom returned them. They keep their Positions, offsets, times, terms and indexes. Later appends are in the next epoch,
+// with a higher leader epoch.
 //
-// The first entry may have any Position, and the history before it counts as removed. From there on sequences must be dense. An interrupted
-// restore leaves a directory that Open refuses. Errors: Exists (there is a log), Invalid (entries that do not follow each other), and any
-// error that entries yields.
+// The first entry may have any Position, and the history before it counts as removed. From there on, sequences must have no gaps. An interrupted
+// restore leaves a directory that Open refuses. Errors: Exists (there is a log), Invalid (entries that do not follow each other), and any error
+// that entries yields.
 func Restore(ctx context.Context, opts Options, entries iter.Seq2[log.Entry, error]) (end log.Position, err error) {
 	return RestoreOnto(ctx, opts, Base{}, entries)
 }
 
-// Base is what a restore has besides the entries.
+// Base is the input of a restore other than the backup's appends: the files to start from, and the state that appends do not record.
 type Base struct {
-	// Installed says that the directory holds a copy of a log's files (Broker.Link), which the entries continue.
+	// Installed is set if the directory already holds a copy of a log's files (Broker.Link). The restored appends then follow those in the copy.
 	Installed bool
-	// Omitted are the end offsets of old segments that were left out of that copy. They become the starts of their partitions.
+	// Omitted has, for each partition whose oldest segments were left out of the copied files, the offset at which those segments end. That offset
+	// becomes the partition's start.
 	Omitted []log.StartMove
-	// Whole marks the partitions that start at offset 0 even if their first batch lies higher. Any other starts at its first batch.
+	// Whole is true for the partitions whose start offset is 0 even if their first restored batch begins higher. Any other partition starts at its
+	// first restored batch.
 	Whole map[log.Partition]bool
-	// History is that of the restored moment. It sets the properties and the starts of the partitions.
+	// History is the log's history as of the restored moment. It supplies the properties and the partitions' start offsets.
 	History log.History
 	// Pins are the only pins of the new log.
 	Pins map[string]log.Position
 }
 
-// RestoreOnto is Restore with a base.
+// RestoreOnto is like Restore, but also takes a Base, which may supply a copy of a log's files for the entries to continue.
 func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2[log.Entry, error]) (end log.Position, err error) {
 	if err := opts.Validate(); err != nil {
 		return end, err
@@ -89,7 +92,8 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 	return r.finish(base.History, journal.Place{})
 }
 
-// load returns the state that the entries continue.
+// load returns the snapshot from which a restore starts: that of the installed files, or an empty one. Without installed files, the directory must
+// not hold a log.
 func (base *Base) load(opts Options, dirs directories) (*snapshot, error) {
 	if base.Installed {
 		snap, err := loadSnapshot(opts.FS, dirs.state)
@@ -113,9 +117,10 @@ type restorer struct {
 	begun        bool   // the log has an append, which the next entry must continue
 	index        uint64 // the highest journal index so far
 	producerIDs  int64  // above every producer id so far
-	unflushed    int64  // bytes
+	unflushed    int64  // the bytes added since the last flush
 }
 
+// add checks that an append from the backup continues the log, and writes it to the state, the segments and the commit index.
 func (r *restorer) add(e log.Entry) error {
 	s := r.broker.durable.mu.state
 	p := e.Position
@@ -129,7 +134,7 @@ func (r *restorer) add(e log.Entry) error {
 	case p.Sequence != s.sequence+1 || p.Epoch < s.epoch:
 		return errs.New(errs.Invalid, "restore: append %v follows %d/%d", p, s.epoch, s.sequence)
 	case p.Epoch > s.epoch:
-		s.abandonTxns() // as the earlier restore that opened this epoch did
+		s.abandonTxns() // A new epoch means that the original log was itself restored here, which aborted its open transactions.
 		r.broker.flusher.touchAborted()
 		s.epoch = p.Epoch
 		s.epochs = append(s.epochs, epochStart{p.Epoch, p.Sequence})
@@ -138,7 +143,7 @@ func (r *restorer) add(e log.Entry) error {
 		return errs.New(errs.Invalid, "restore: append %v is at %v, earlier than the one before", p, e.Time)
 	}
 	s.term, r.index = max(s.term, e.Term), max(r.index, e.Index)
-	e.Batches = slices.Clone(e.Batches) // inspectBatch changes their Records
+	e.Batches = slices.Clone(e.Batches) // The slice is copied, because inspectBatch overwrites the field Records of its elements.
 	it := &item{entry: e, parts: make([]batchInfo, len(e.Batches)), restored: true}
 	for i := range e.Batches {
 		if err := r.checkBatch(it, i); err != nil {
@@ -163,7 +168,7 @@ func (r *restorer) add(e log.Entry) error {
 	return nil
 }
 
-// checkBatch checks one batch against the offsets restored so far.
+// checkBatch parses batch i of a restored append, and checks that its records lie within the offsets that the append declares for it.
 func (r *restorer) checkBatch(it *item, i int) error {
 	taken := it.entry.Batches[i].Records
 	if err := it.inspectBatch(i, record.Parse, skipValidation); err != nil {
@@ -174,7 +179,7 @@ func (r *restorer) checkBatch(it *item, i int) error {
 	if err != nil {
 		return err
 	}
-	// Compaction may have removed records, and whole record batches.
+	// The records may span fewer offsets than the append declares, because compaction may have removed records or whole record batches.
 	if end := first.BaseOffset + int64(pb.Records); first.BaseOffset < pb.BaseOffset || end > pb.BaseOffset+int64(taken) {
 		return errs.New(errs.Invalid, "batches of offsets %d to %d are declared to be at %d", first.BaseOffset, end, pb.BaseOffset)
 	}
@@ -197,7 +202,7 @@ func (r *restorer) checkPartitions(it *item) error {
 	seen := map[log.Partition]bool{}
 	for i := range it.entry.Batches {
 		pb := &it.entry.Batches[i]
-		if seen[pb.Partition] { // only the first of its batches can start it
+		if seen[pb.Partition] { // Only the append's first batch for a partition can set that partition's start offset.
 			continue
 		}
 		seen[pb.Partition] = true
@@ -218,8 +223,8 @@ func (r *restorer) checkPartitions(it *item) error {
 	return nil
 }
 
-// finish opens the next epoch, applies the properties and start offsets of h, and makes everything durable. The journal continues at from,
-// or is created if from is zero.
+// finish completes a restore, and returns the Position of the last restored append. It begins the next epoch, applies the properties and start
+// offsets in h, and makes everything durable. The parameter from is the place at which an existing journal continues, or zero to create a journal.
 func (r *restorer) finish(h log.History, from journal.Place) (log.Position, error) {
 	b, s := r.broker, r.broker.durable.mu.state
 	end := b.durable.end()
@@ -228,7 +233,8 @@ func (r *restorer) finish(h log.History, from journal.Place) (log.Position, erro
 	s.epochs = append(s.epochs, epochStart{s.epoch, s.sequence + 1})
 	s.producerIDs = r.producerIDs + restoredProducerGap
 	s.abandonTxns()
-	clear(s.txns) // the entries do not say what became of transactional ids after the base
+	// All transactional ids are forgotten, because a backup's appends do not record how the ids changed after the copied files were taken.
+	clear(s.txns)
 	clear(s.txnOf)
 	for _, m := range h.Moves {
 		b.copyAbortedToKeyIndex(m.Partition, m.Start)

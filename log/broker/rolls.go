@@ -10,9 +10,9 @@ import (
 
 // flushSettings caches the settings of a topic that the flusher needs: when its partitions begin new segments, and whether their keys are indexed.
 type flushSettings struct {
-	bytes       int64 // 0 for the default
+	bytes       int64 // segment.bytes, or 0 for Options.SegmentSize
 	age         time.Duration
-	hasKeyIndex bool // the topic has a key index
+	hasKeyIndex bool
 	topic       *log.Topic
 }
 
@@ -25,7 +25,7 @@ func flushSettingsOf(t *log.Topic) flushSettings {
 	return r
 }
 
-// refreshSettings brings topicSettings and the key index up to date with the topics' settings.
+// refreshSettings updates the flusher's cached settings of each topic, and the set of partitions that have a key index, if any topic has changed.
 func (f *flusher) refreshSettings() error {
 	f.durable.mu.RLock()
 	s := f.durable.mu.state
@@ -40,7 +40,7 @@ func (f *flusher) refreshSettings() error {
 	f.settingsVersion = s.topicsVersion
 	for id, t := range s.topics.ByID {
 		r := f.topicSettings[id]
-		if r.topic != t { // a topic's description is replaced, never changed
+		if r.topic != t { // Comparing the pointers detects a change, because a log.Topic is replaced and never modified.
 			r = flushSettingsOf(t)
 			deletes, compacts := t.Cleanup()
 			hasNoPolicy := !deletes && !compacts
@@ -59,7 +59,7 @@ func (f *flusher) refreshSettings() error {
 	}
 	f.durable.mu.RUnlock()
 	if err := f.keys.setIndexedPartitions(indexed); err != nil {
-		f.topicSettings = nil // so that the next call tries again
+		f.topicSettings = nil // Clearing the cache makes the next call try again.
 		return err
 	}
 	return nil

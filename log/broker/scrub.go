@@ -19,13 +19,13 @@ import (
 // member of a cluster, repairDamage then replaces the damaged batches with copies that it fetches from the other members.
 
 const (
-	// The background pass over all segments begins firstScrub after the start, and again scrubPause after it has ended. It reads scrubChunkBytes
-	// bytes and then rests for scrubSleep: 8 MiB/s, or 700 GB a day.
+	// The first background verification of all segments begins firstScrub after the server's start, and each later one begins scrubPause after the
+	// previous one has ended. It sleeps for scrubSleep after every scrubChunkBytes, and so reads 8 MiB/s, or 700 GB a day.
 	firstScrub, scrubPause      = 10 * time.Minute, 24 * time.Hour
 	scrubChunkBytes, scrubSleep = 1 << 20, 125 * time.Millisecond
 
-	// batchesMethod is the peer call by which a member fetches batches to repair a segment. The answer is one byte, which is 1 if compaction
-	// has not changed the batches (original in segment.Replica), followed by the batches.
+	// batchesMethod names the call by which a cluster member fetches batches from another member to repair a segment. The response is one flag
+	// byte, followed by the batches. The flag is 1 if compaction has not changed those batches.
 	batchesMethod   = "log.Batches"
 	maxBatchesBytes = 1 << 20
 	batchesTimeout  = time.Minute
@@ -33,7 +33,8 @@ const (
 	repairInterval, maxRepairInterval = time.Second, 5 * time.Minute
 )
 
-// Verify reads every segment at full speed, and returns the first damage. Damages lists all of it afterwards.
+// Verify checks every segment without throttling, and returns the error of the first damage that it finds. Afterwards, Damages lists every damaged
+// partition.
 func (b *Broker) Verify(ctx context.Context) error {
 	return b.verifyAll(ctx, func(int) error { return ctx.Err() })
 }
@@ -41,10 +42,10 @@ func (b *Broker) Verify(ctx context.Context) error {
 // scrub verifies all segments slowly and repeatedly, so that damage is found while other copies are still sound.
 func (b *Broker) scrub(ctx context.Context) {
 	pause := firstScrub
-	read := 0 // bytes since the last rest
+	read := 0 // the bytes read since the last sleep
 	for clock.Sleep(ctx, pause) {
 		pause = scrubPause
-		_ = b.verifyAll(ctx, func(size int) error { // Damages has what it finds
+		_ = b.verifyAll(ctx, func(size int) error { // The error is ignored, because verifyAll also records the damage for Broker.Damages.
 			read += size
 			for read >= scrubChunkBytes {
 				read -= scrubChunkBytes
@@ -67,7 +68,8 @@ func (b *Broker) verifyAll(ctx context.Context, pace func(size int) error) (firs
 			for _, s := range infos {
 				err := store.Verify(s.Base, pace)
 				if err == nil {
-					err = store.Survey(ctx, s.Base) // while the file is in the page cache, so that no seek has to wait for it
+					// Survey reads the records' timestamps while the file is in the page cache, so that a later seek by time need not read them.
+					err = store.Survey(ctx, s.Base)
 				}
 				if ctx.Err() != nil {
 					return ctx.Err()
@@ -85,7 +87,8 @@ type batchesRequest struct {
 	Offset    int64         `json:"offset"`
 }
 
-// serveBatches answers batchesMethod.
+// serveBatches returns the batches from a requested offset on, to a cluster member that is repairing its segment. batchesMethod describes the
+// response.
 func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error) {
 	var r batchesRequest
 	if err := json.Unmarshal(request, &r); err != nil {
@@ -96,13 +99,15 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 		return []byte{0}, nil
 	}
 	batches, err := store.Read(r.Offset, maxBatchesBytes, nil)
-	if errs.Is(b.durable.noteDamage(r.Partition, r.Offset, err), errs.Corrupt) { // the damage may be in a later batch
+	// This member's copy is damaged too, but perhaps only after the first batch.
+	if errs.Is(b.durable.noteDamage(r.Partition, r.Offset, err), errs.Corrupt) {
 		batches, err = store.Read(r.Offset, 1, nil) // This limit returns the first batch alone.
 	}
 	if err != nil {
 		return nil, err
 	}
-	if r.Offset >= store.Whole() { // checked after the read, since compaction only raises it
+	// The test follows the read, because a compaction in between can only raise store.Whole, the first offset that no compaction has touched.
+	if r.Offset >= store.Whole() {
 		return append([]byte{1}, batches...), nil
 	}
 	return append([]byte{0}, batches...), nil
@@ -112,7 +117,7 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 func (b *Broker) repairDamage(ctx context.Context) {
 	backoff := clock.Backoff{First: repairInterval, Longest: maxRepairInterval}
 	for backoff.Sleep(ctx) {
-		b.Damages() // forgets the damage in files that are gone
+		b.Damages() // The call is made for its side effect: it forgets the damage in segments that have been removed.
 		d := &b.durable.damages
 		d.Lock()
 		found := maps.Clone(d.found)
@@ -150,7 +155,8 @@ func (b *Broker) repairPartition(ctx context.Context, p log.Partition, offset in
 		return nil
 	}
 	infos, _ := store.Segments()
-	for _, s := range infos { // the damaged segment first, so that a hopeless repair does not read all the others each time
+	// The segment that is known to be damaged comes first, so that a repair that keeps failing does not read all other segments each time.
+	for _, s := range infos {
 		if s.Base <= offset && offset < s.Next {
 			if err := b.repairSegment(ctx, p, store, s.Base); err != nil {
 				return err
@@ -171,7 +177,8 @@ func (b *Broker) repairSegment(ctx context.Context, p log.Partition, store *segm
 		if !errs.Is(err, errs.Corrupt) || m.ID == role.Self {
 			continue
 		}
-		_ = store.Repair(base, func(offset int64) ([]byte, bool, error) { // the next member may have what this one lacks
+		// An error is ignored, because the next member may have the batches that this one lacks.
+		_ = store.Repair(base, func(offset int64) ([]byte, bool, error) {
 			asking, cancel := context.WithTimeout(ctx, batchesTimeout)
 			defer cancel()
 			request, _ := json.Marshal(batchesRequest{p, offset})
@@ -186,7 +193,8 @@ func (b *Broker) repairSegment(ctx context.Context, p log.Partition, store *segm
 	return err
 }
 
-// openSegments opens a partition. A member that can ask others opens it although files are missing or short, and repairs them when it runs.
+// openSegments opens a partition's segments. Missing or short files are normally an error. A cluster member with peers instead pads those files and
+// records the damage, so that it can repair them from its peers once it runs.
 func (b *Broker) openSegments(p log.Partition, state segment.State, m *membership) (*segment.Store, error) {
 	options := b.opts.segments(b.dirs, p)
 	store, damage := segment.Open(options, state)

@@ -24,13 +24,13 @@ type sequencer struct {
 	mu struct {
 		sync.Mutex
 		state *state
-		// leader is the leadership whose writes are ordered; nil on a follower.
+		// leader is this node's current term as leader, and only writes of that term are accepted. It is nil on a follower.
 		leader  *leadership
 		queue   []*item
-		pending unindexedKeys // keys of what is queued, and of what the key index does not have yet
+		pending unindexedKeys // the record keys of ordered appends that may not be in the key index yet
 		// inFlight has the appends that are ordered and not known to be durable, for log.Append.Check.
 		inFlight []log.Entry
-		// durable is the sequence up to which tickets are done. waiting has, in order, the retries whose original write is not durable yet.
+		// durable is the sequence of the last durable append. waiting has, in order, the producer retries whose original write is not durable yet.
 		durable uint64
 		waiting []retry
 		pauses  pauseDetector
@@ -38,7 +38,7 @@ type sequencer struct {
 	}
 }
 
-// retry is a repeated append: its ticket is done once the first write, which has the sequence, is durable.
+// retry is a duplicate append from an idempotent producer. Its ticket is done once the original write, which has the given sequence, is durable.
 type retry struct {
 	sequence uint64
 	ticket   *log.Ticket
@@ -51,8 +51,8 @@ func newSequencer(s *state, c clock.Clock, hooks *admission.Hooks, index *keyInd
 	return q
 }
 
-// submit checks the append against the state, assigns its offsets and Position, and queues it. fresh is false if the whole append is a retry
-// of an idempotent producer, and nothing was queued.
+// submit checks an append against the state, assigns its offsets and Position, and queues it. fresh is false if an idempotent producer has already
+// written all its batches, so that nothing was queued.
 func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.Ticket, fresh bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -88,7 +88,9 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	it.encoded = encodeEvents(it.events)
 	it.assignPosition(s, now)
 	next := 0
-	for i := range offsets { // The retried batches have their offsets already, and are no longer in it.entry.Batches.
+	// Duplicate batches keep the offsets of their original write, and have been removed from it.entry.Batches. The others get their new offsets
+	// here.
+	for i := range offsets {
 		if offsets[i] < 0 {
 			offsets[i] = it.entry.Batches[next].BaseOffset
 			next++
@@ -115,7 +117,8 @@ func (q *sequencer) allocate(l *leadership, count int64) (first int64, ticket *l
 	return first, it.ticket, nil
 }
 
-// change calls decide with the sequencer's state, and queues the events that it returns. Without events the ticket is already done.
+// change calls decide with the log's newest state under the sequencer's lock, and queues the state changes (events) that decide returns. If there
+// are none, the returned ticket is already done.
 func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -138,8 +141,8 @@ func (q *sequencer) change(l *leadership, decide func(s *state) ([]event, error)
 	return it.ticket, nil
 }
 
-// transact calls decide with the sequencer's state, and queues the batches and events that it returns as one item. Either may be empty. The
-// batches of a precede those of decide.
+// transact calls decide with the log's newest state under the sequencer's lock, and queues the returned batches and state changes (events) as one
+// atomic write. Either list may be empty. Any batches in the parameter a come before those that decide returns.
 func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -183,8 +186,8 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 	return it.ticket, nil
 }
 
-// applyLocked applies an item to the sequencer's state. At each transaction marker it first drops the partition's aborted transactions that
-// the flusher has moved to the aborted index, so that the state holds only recent ones.
+// applyLocked applies an item to the sequencer's copy of the state. For each transaction marker in the item, it first drops from that copy the
+// partition's aborted transactions that are already in the index on disk, so that only recent ones stay in memory.
 func (q *sequencer) applyLocked(it *item) {
 	for i := range it.parts {
 		if ps := q.mu.state.partitions[it.entry.Batches[i].Partition]; it.parts[i].marker.isMarker && ps != nil && len(ps.aborted) > 0 {
@@ -193,10 +196,11 @@ func (q *sequencer) applyLocked(it *item) {
 		}
 	}
 	q.mu.state.apply(it)
-	q.mu.state.dropped = nil // Only the durable state needs them, to remove their files.
+	q.mu.state.dropped = nil // The list of dropped topics serves to delete their files, which is done from the durable state.
 	q.mu.pending.add(it)
 }
 
+// checkLocked refuses an append if one of its topics has got a new admission hook since Produce looked, or if the caller's own a.Check fails.
 func (q *sequencer) checkLocked(a *log.Append) error {
 	if err := q.hooks.CheckCurrent(a); err != nil || a.Check == nil {
 		return err
@@ -240,8 +244,8 @@ func (q *sequencer) checkTargets(o *topics.Overlay, it *item) error {
 	return nil
 }
 
-// dropDuplicates removes from the item the batches that an idempotent producer has written before. It sets offsets[i] to the original offset
-// of such a batch, and to -1 for any other. last is the newest of the original writes.
+// dropDuplicates removes from the item the batches that an idempotent producer has written before. For each such batch i it sets offsets[i] to the
+// offset of the original write, and for any other batch to -1. It returns the newest of those original writes.
 func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWrite, err error) {
 	kept := 0
 	var numbered map[log.Partition]bool // the partitions that already have a batch of an idempotent producer
@@ -281,7 +285,7 @@ func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWr
 	return last, nil
 }
 
-// retryLocked returns the ticket of a retry, which is done when the original write is durable.
+// retryLocked returns the ticket for a duplicate append from an idempotent producer. The ticket is done when the original write is durable.
 func (q *sequencer) retryLocked(first rememberedWrite, offsets []int64) *log.Ticket {
 	ticket := log.NewTicket(log.Appended{
 		Position: first.position, Time: unixNano(first.time), Offsets: offsets, Duplicate: true,
@@ -294,7 +298,7 @@ func (q *sequencer) retryLocked(first rememberedWrite, offsets []int64) *log.Tic
 	return ticket
 }
 
-// take returns everything queued, and the leadership that queued it.
+// take removes and returns all queued items, together with the term as leader in which they were queued.
 func (q *sequencer) take() ([]*item, *leadership) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -324,8 +328,9 @@ func (q *sequencer) markDurable(sequence uint64) {
 	}
 }
 
-// revert resets the sequencer to the durable state s, after a full disk or a new leader has refused the later items. refuse gets the queued
-// items, and runs before anything else is ordered, so that Append.After sees the failure.
+// revert resets the sequencer to the durable state s, after a full disk or a new leader has kept later appends from becoming durable. It passes the
+// queued items to the function refuse before anything else is ordered. A new append that depends on one of them (log.Append.After) then sees the
+// failure.
 func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -341,7 +346,7 @@ func (q *sequencer) revert(s *state, cause error, refuse func(queued []*item)) {
 	q.mu.waiting = nil
 }
 
-// close refuses everything from now on with cause. What is queued stays for the committer.
+// close makes every later write fail with cause. Items that are already queued stay, and are still committed.
 func (q *sequencer) close(cause error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -26,7 +26,7 @@ import (
 // snapshot is everything that recovery starts from: the state at a sequence, the sizes that the files had then, and the place in the journal
 // from which to replay.
 type snapshot struct {
-	allowsReferences bool // encode writes referenceVersion
+	allowsReferences bool // the journal may refer to batches in segments, so the format is referenceVersion
 	number           uint64
 	state            *state
 	journal          journal.Place
@@ -39,27 +39,29 @@ type snapshot struct {
 // membership is the Raft state in a member's snapshot.
 type membership struct {
 	raft.Checkpoint
-	// committed is a Raft index that is known to be committed. It may be beyond the Checkpoint, because the snapshot's files may already
-	// show the effects of the entries up to it.
+	// committed is a Raft index that is known to be committed. It may exceed Checkpoint.Index, because the snapshot's files may already show the
+	// effects of later entries, up to this index.
 	committed uint64
 }
 
 const (
 	snapshotMagic = "MDBSTAT\n"
-	// Older versions are read too. Version 2 added the fields of compaction, 3 transactions, 4 properties, 5 the generations of the commit
-	// index, 6 the files of aborted transactions, 7 their generation, and 8 the history.
+	// snapshotVersion is the current format of a single node's snapshot, and older formats are read too. Version 2 added the fields of compaction,
+	// 3 transactions, 4 properties, 5 the generations of the commit index, 6 the files of aborted transactions, 7 their generation, and 8 the
+	// history.
 	snapshotVersion = 8
 	// memberVersion marks a snapshot that includes a membership, so that a release without replication refuses to open it.
 	memberVersion = 9
-	// referenceVersion has the format of snapshotVersion, and says that the journal after the snapshot may refer to segments (once.go). It keeps
-	// earlier releases out, which would delete the newer segments before finding that they cannot read the journal.
+	// referenceVersion has the same format as snapshotVersion, but says that the journal after the snapshot may refer to batches in segments
+	// (once.go). Older releases refuse this version. They would otherwise delete the newer segments before they find that they cannot read the
+	// journal.
 	referenceVersion = 10
-	snapshotHeader   = 16 // bytes: the magic, the version at 8, and at 12 the CRC of all that follows
+	snapshotHeader   = 16 // the header's size in bytes: the magic, the version at byte 8, and at byte 12 the CRC of the rest
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// encodeHead encodes what comes before the partitions.
+// encodeHead encodes the fields of the state that precede its partitions in a snapshot: epochs, counters and topics.
 func (s *state) encodeHead(e *encoder) {
 	e.uint(uint64(s.epoch))
 	e.uint(uint64(len(s.epochs)))
@@ -198,7 +200,7 @@ func decodeState(d *decoder, version uint32) *state {
 	return s
 }
 
-// encode makes the file's bytes; body is the encoded state, as it was frozen for the checkpoint.
+// encode returns the contents of the snapshot file. body is the log's state as frozenState.encode returns it, and is used instead of s.state.
 func (s *snapshot) encode(body []byte) []byte {
 	e := encoder{p: make([]byte, snapshotHeader, snapshotHeader+len(body)+4096)}
 	e.bytes(body)
@@ -306,7 +308,8 @@ func decodeSnapshot(p []byte) (*snapshot, error) {
 	return s, cmp.Or(inner.Err(), d.Err())
 }
 
-// decodeSegments reads the files of one partition; last is the newest append that may be in them.
+// decodeSegments decodes the description of one partition's files from a snapshot. Version 1 does not store each segment's newest append, so the
+// parameter last, the sequence of the snapshot's newest append, stands in for it.
 func decodeSegments(d *decoder, version uint32, last uint64) segment.State {
 	st := segment.State{End: d.Int()}
 	if version > 1 {

@@ -17,8 +17,8 @@ import (
 // diskCheckInterval is how often the free space of the disk is measured. At 500 MB/s it shrinks by 25 MB in between.
 const diskCheckInterval = 50 * time.Millisecond
 
-// diskMonitor refuses appends before the disk is full, except those that free space (log.Append.Reserve). It keeps a reserve, so that the
-// segments and the views, which are written later, have room for the appends that were acknowledged.
+// diskMonitor watches the free disk space, and refuses appends once it falls below a reserve. Appends that free space (log.Append.Reserve) still
+// pass. The reserve is needed because acknowledged appends are written to the segments and the views only later.
 type diskMonitor struct {
 	opts    *Options
 	fullErr atomic.Pointer[errs.Error]
@@ -71,7 +71,7 @@ func (s *diskMonitor) refresh() {
 	}
 }
 
-// CheckRoom returns the error of an append for which this node, or a majority of its cluster, has too little room.
+// CheckRoom returns an error if this node, or too many members of its cluster for a majority, lack the disk space for an append.
 func (b *Broker) CheckRoom() error {
 	if err := b.space.check(); err != nil || b.member == nil {
 		return err
@@ -92,7 +92,8 @@ func resourceError(dir, format string, err error) *errs.Error {
 	return e
 }
 
-// reserve is a fiftieth of the disk, at least 64 MiB and at most 1 GiB.
+// reserve returns the free space below which appends are refused, for a disk of the given total size. Unless Options.Reserve is set, that is a
+// fiftieth of the disk, at least 64 MiB and at most 1 GiB.
 func (s *diskMonitor) reserve(total limit.Bytes) limit.Bytes {
 	if s.opts.Reserve != 0 {
 		return max(s.opts.Reserve, 0)
@@ -100,7 +101,8 @@ func (s *diskMonitor) reserve(total limit.Bytes) limit.Bytes {
 	return min(max(total/50, 64*limit.MiB), limit.GiB)
 }
 
-// spares returns how many journal files are kept for recycling. No DROP frees them, so they take at most 1/32 of a small volume.
+// spares returns how many released journal files are kept for reuse. They may take at most 1/32 of the volume, because a user cannot free their
+// space by dropping data.
 func (s *diskMonitor) spares() int {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
@@ -109,7 +111,8 @@ func (s *diskMonitor) spares() int {
 	return int(min(max(u.TotalBytes/32/uint64(s.opts.JournalFileSize), 1), spareFiles))
 }
 
-// keptForMembers is how much released journal a member keeps for others that lag: 1 GiB, or a sixteenth of a small volume.
+// keptForMembers returns how many bytes of journal from before its last checkpoint a cluster member keeps for members that lag. That is a sixteenth
+// of the volume, and at most 1 GiB.
 func (s *diskMonitor) keptForMembers() limit.Bytes {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil {
@@ -126,7 +129,7 @@ func (s *diskMonitor) check() error {
 	return nil
 }
 
-// Room is how much may be written to the volume before appends are refused; it is negative while they are.
+// Room returns how many bytes may be written to the volume before appends are refused. It is negative while they are refused.
 func (b *Broker) Room() limit.Bytes {
 	free, reserve, ok := b.space.measure()
 	if !ok {

@@ -12,21 +12,21 @@ const (
 	// producerWindow is how many batches of a producer are remembered per partition: as many as Kafka's clients have in
 	// flight (max.in.flight.requests.per.connection).
 	producerWindow = 5
-	// producerExpiry is producer.id.expiration.ms.
+	// producerExpiry is how long an idle producer is remembered, in nanoseconds (Kafka's producer.id.expiration.ms).
 	producerExpiry = int64(24 * 3600 * 1e9)
-	// expiryInterval is producer.id.expiration.check.interval.ms.
+	// expiryInterval is how often idle producers are expired, in nanoseconds (Kafka's producer.id.expiration.check.interval.ms).
 	expiryInterval = int64(600 * 1e9)
 )
 
-// state is the log's state machine: its topics, offsets, producers, transactions and properties. It follows from the items (appends and
-// other logged changes) applied so far, except that each node drops old aborted transactions on its own. There are two copies: the
-// sequencer's, which includes the items in flight, and the durable one.
+// state is the log's state machine: its topics, offsets, producers, transactions and properties. It is determined by the appends and other logged
+// changes that have been applied, except that each node forgets old aborted transactions on its own. There are two copies. The sequencer's copy
+// includes the writes that are ordered but not durable yet, and the copy that readers see has only durable writes.
 type state struct {
-	epoch    uint32 // of the next append's Position; each restore begins a new one
+	epoch    uint32 // the epoch of the next append's Position; each restore begins a new one
 	epochs   []epochStart
 	term     uint64 // the Raft term, and Kafka's leader epoch
-	sequence uint64 // of the last append
-	time     int64  // its commit time, Unix nanoseconds
+	sequence uint64 // the sequence of the last append
+	time     int64  // the commit time of the last append, in Unix nanoseconds
 	// producerIDs is the first producer id not yet allocated.
 	producerIDs int64
 
@@ -35,10 +35,10 @@ type state struct {
 	txns       map[string]*txn
 	txnOf      map[int64]*txn // by producer id
 	properties *log.Properties
-	history    log.History // without its Properties
-	// dropped are topics whose files may still be there, oldest first.
+	history    log.History // its field Properties is unset, because the field above has the values
+	// dropped has the dropped topics whose files may still exist, oldest first.
 	dropped []droppedTopic
-	// topicsVersion counts the changes of topics since the program began.
+	// topicsVersion counts the changes of topics since the process started, so that cached topic settings can be checked for staleness.
 	topicsVersion uint64
 	// keepsAborted is set on a member of a cluster. Moving a start offset then does not drop the aborted transactions below it, because the
 	// member's readers may lag and still need them (see cleaner.dropExpiredAborted).
@@ -57,31 +57,34 @@ type droppedTopic struct {
 }
 
 type partitionState struct {
-	// start is the first offset that is kept, and next the offset of the next record. A restored partition lacks records below clean.
+	// start is the first offset that is kept, and next is the offset that the next record gets. clean is set by a restore: the partition lacks
+	// records below that offset.
 	start, next, clean int64
 	producers          map[int64]*producer
 	open               map[int64]int64 // first offset of the transactions that have not ended, by producer
-	shared             bool            // a checkpoint shares the two maps, so unshareMaps must copy them
+	shared             bool            // a copy of the state shares the two maps, so unshareMaps must precede a change
 	// aborted are the aborted transactions whose markers are not in segments yet, in marker order. The others are in the aborted index on
 	// disk.
 	aborted []abortedTxn
-	// allAborted is set when aborted has the older transactions too, because the aborted index is damaged and will be rewritten.
+	// allAborted is set while the field aborted has all of the partition's aborted transactions, not only the recent ones, because their index on
+	// disk is damaged and has yet to be rewritten.
 	allAborted bool
-	// abortedFloor is the offset below which aborted transactions are no longer listed. It covers only the time since the snapshot was loaded.
+	// abortedFloor is the offset below which aborted transactions are no longer listed, because their records are gone. Snapshots do not store this
+	// field, so it starts at 0 when the log is opened.
 	abortedFloor int64
 }
 
-// producer is what a partition remembers of an idempotent producer. It is replaced and never modified, because a frozen copy of
-// the state may share it and is encoded without the lock.
+// producer is what a partition remembers of an idempotent producer. A value is replaced and never modified, because a checkpoint's copy of the
+// state may share it, and is encoded without a lock.
 type producer struct {
 	epoch   int16
-	time    int64             // of its last append
+	time    int64             // the commit time of its last append, in Unix nanoseconds
 	batches []rememberedWrite // at most producerWindow, oldest first
 }
 
 // rememberedWrite is a batch of an idempotent producer, and where it was appended. A retry of the batch is answered from it.
 type rememberedWrite struct {
-	first, last int32 // sequences
+	first, last int32 // the sequence numbers of its first and last record
 	offset      int64
 	position    log.Position
 	time        int64
@@ -115,7 +118,7 @@ func (s *state) apply(it *item) {
 	}
 	e := &it.entry
 	if e.Time.UnixNano()/expiryInterval != s.time/expiryInterval {
-		defer s.expire() // It needs the time of this append, which is set below.
+		defer s.expire() // The call is deferred because expire needs s.time, which is set to this append's time below.
 	}
 	s.sequence, s.time = e.Position.Sequence, e.Time.UnixNano()
 	s.noteResumed()
@@ -126,7 +129,7 @@ func (s *state) apply(it *item) {
 		pb := &e.Batches[i]
 		p := s.partitions[pb.Partition]
 		if p == nil {
-			continue // dropped by the same append
+			continue // The same append has dropped the partition's topic.
 		}
 		p.next = pb.BaseOffset + int64(pb.Records)
 		s.trackTxn(p, &it.parts[i], pb.BaseOffset)
@@ -185,7 +188,7 @@ func (s *state) applyTopic(r log.TopicRecord, at log.Position) {
 	}
 }
 
-// next is the next offset of p.
+// next returns the offset that the next record of p gets.
 func (s *state) next(p log.Partition) int64 {
 	if ps := s.partitions[p]; ps != nil {
 		return ps.next
@@ -199,7 +202,8 @@ type sequenceCheck struct {
 	write     rememberedWrite // the original write of a duplicate
 }
 
-// checkSequence follows Kafka's ProducerAppendInfo.checkSequence.
+// checkSequence checks the epoch and sequence numbers of an idempotent producer's batch, and detects a duplicate. It follows Kafka's
+// ProducerAppendInfo.checkSequence.
 func (s *state) checkSequence(p log.Partition, b producerBatch) (sequenceCheck, error) {
 	var known *producer
 	if ps := s.partitions[p]; ps != nil {
@@ -222,7 +226,7 @@ func (s *state) checkSequence(p log.Partition, b producerBatch) (sequenceCheck, 
 		}
 	}
 	last := known.batches[len(known.batches)-1].last
-	// Sequences wrap at 2^31: what is less than half of that ahead is a gap, the rest is behind.
+	// Sequence numbers wrap at 2^31. A batch that is less than 2^30 ahead of the expected number follows a gap, and any other is an old duplicate.
 	ahead := uint32(b.first-last-1) & 0x7fffffff
 	switch {
 	case ahead == 0:

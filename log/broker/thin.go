@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/log/commits"
 )
 
-// The commit index (log/commits) has a slot for every append, and would grow without bound. Pruning rewrites its files without the appends
-// whose records are all gone. One round over the whole index takes many passes of the cleaner.
+// The commit index (log/commits) has an entry for every append, with its time and the places of its batches, and would grow without bound. This
+// file prunes it, by rewriting its files without the appends whose records are all gone. The cleaner prunes only a few files in each of its
+// periodic passes, so one round over the whole index takes many passes.
 
 // pruneFilesPerPass bounds the files of the commit index that one pass of the cleaner reads, at 12 MiB each.
 const pruneFilesPerPass = 4
@@ -17,14 +18,18 @@ const pruneFilesPerPass = 4
 // pruneProgress is the progress of one round: one traversal of the commit index that removes the appends without records.
 type pruneProgress struct {
 	next uint64 // the sequence at which the round continues, or 0 between rounds
-	seen uint64 // flusher.removals when the round began
-	// keptForHistory is the time of the newest append that the round has kept only because of Options.HistoryStart, or zero.
+	seen uint64 // the value of the counter flusher.removals when the round began
+	// keptForHistory is the commit time of the newest append that has no records left, but was kept because it is not older than
+	// Options.HistoryStart. It is zero if the round has kept no such append.
 	keptForHistory time.Time
 }
 
-// pruneCommitIndex removes from the commit index the appends that have no record left in any segment, after retention, DeleteRecords, compaction or a
-// dropped topic. Readers get those appends without batches, and with log.Entry.Thinned set. A new traversal of the index begins if segments
-// have lost records since the last one, or if Options.HistoryStart has passed the appends that were kept only for their times.
+// pruneCommitIndex removes from the commit index the appends that have no record left in any segment, after retention, DeleteRecords, compaction or
+// the drop of a topic. Readers get such appends without batches, and with log.Entry.Thinned set. An append that is not older than
+// Options.HistoryStart stays, so that its commit time remains known.
+//
+// Each call continues a traversal of the index. A new traversal begins if segments have lost records since the last one began, or if the appends
+// that stayed only for their commit times have become older than Options.HistoryStart.
 func (c *cleaner) pruneCommitIndex(ctx context.Context) error {
 	b, t := c.broker, &c.pruning
 	isRecent := func(time.Time) bool { return false }
@@ -53,7 +58,7 @@ func (c *cleaner) pruneCommitIndex(ctx context.Context) error {
 		})
 		t.next = next
 		if err != nil {
-			t.next = 0 // readers report the damage, and the next traversal will find it again
+			t.next = 0 // The traversal is abandoned. Readers report the damage, and the next traversal finds it again.
 			return err
 		}
 		if thinned != nil {
@@ -91,7 +96,7 @@ func (r *liveAppendChecker) hasRecords(c *commits.Commit) (bool, error) {
 		}
 		store := r.durable.store(ref.Partition)
 		if store == nil {
-			continue // of a topic that is gone
+			continue // The topic was dropped, and its files are gone.
 		}
 		left, ok, err := store.Left(ref.Base)
 		if err != nil || ok && left < next {

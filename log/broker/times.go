@@ -11,8 +11,9 @@ import (
 // The maximum timestamp in a batch's header is the client's claim, and earlier releases stored it unchecked. A survey (segment.Survey) reads
 // a segment's records to learn their real timestamps, before retention or compaction relies on them.
 
-// surveySegments reads the records' real timestamps in the segments that begin below an offset, where that has not been done yet. It
-// reports whether there were any. A damaged segment keeps the times that its headers claim, so that retention can still remove it.
+// surveySegments reads the records' own timestamps, because batch headers may state a wrong maximum. It reads each segment whose base offset is
+// less than the parameter below, and whose timestamps are not known yet. It reports whether there was such a segment. A damaged segment keeps the
+// times that its headers claim, so that retention can still remove it.
 func (b *Broker) surveySegments(ctx context.Context, p log.Partition, store *segment.Store, infos []segment.Info, below int64) (read bool, err error) {
 	for _, s := range infos {
 		if s.Base >= below || s.Surveyed {
@@ -38,13 +39,14 @@ func (b *Broker) newestTime(s *segment.Info) int64 {
 	return s.Created / 1e6
 }
 
-// encodeSurveys appends what is known of the real timestamps in a snapshot's segments. Earlier releases ignore these bytes, and write none.
+// encodeSurveys appends to a snapshot what is known of the records' real timestamps in each segment. Earlier releases ignore these trailing bytes,
+// and do not write them.
 func encodeSurveys(e *encoder, segments map[log.Partition]segment.State) {
 	e.uint(uint64(len(segments)))
 	for p, st := range segments {
 		e.partition(p)
 		for _, one := range st.Segments {
-			size := uint64(one.Survey.Size) << 1 // The lowest bit is Misdated.
+			size := uint64(one.Survey.Size) << 1 // The lowest bit stores the flag Survey.Misdated.
 			if one.Survey.Misdated {
 				size |= 1
 			}

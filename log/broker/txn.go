@@ -16,10 +16,12 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// This file is the coordinator of Kafka transactions (KIP-98). It keeps no state of its own. Each request is a decide function, which runs
-// under the sequencer's lock against the newest state, and returns the state changes (events) and transaction markers to write
-// (txn_state.go has the events). The end of a transaction is one atomic append with all its markers and offsets, so there is no prepare
-// phase. A retried request writes its event again, so that its answer waits until the original is durable.
+// This file is the coordinator of Kafka transactions (KIP-98). It keeps no state of its own. Each request supplies a function, called decide, which
+// runs under the sequencer's lock and so sees the log's newest state. That function returns the transaction markers and the state changes (the
+// events of txn_state.go) to write to the journal.
+//
+// A transaction ends with one atomic append that has all its markers and consumer offsets, so there is no prepare phase. A retried request writes
+// its event again, so that its response waits until the original write is durable.
 
 // txnTick is how often open transactions are checked against their timeouts.
 const txnTick = time.Second
@@ -27,9 +29,9 @@ const txnTick = time.Second
 // errNeedsID says that a request needs a new producer id. The caller allocates one outside the sequencer's lock, and retries.
 var errNeedsID = errors.New("a new producer id is needed")
 
-// InitTxn makes the caller the producer of a transactional id. The previous producer is fenced, and its transaction aborted. A current
-// producer (KIP-360) only bumps its own epoch. If the id has expired or was evicted, its producer gets a new producer id.
-// Errors: ErrProducerFenced, Invalid, Limit.
+// InitTxn makes the caller the producer of a transactional id. The previous producer is fenced, and its transaction is aborted. A caller that
+// passes its existing producer id and epoch in the parameter current only bumps that epoch (KIP-360). If the transactional id has expired or was
+// evicted, the caller gets a new producer id. Errors: ErrProducerFenced, Invalid, Limit.
 func (b *Broker) InitTxn(ctx context.Context, id string, timeout time.Duration, current log.TxnProducer) (log.TxnProducer, error) {
 	if err := checkNotReserved(id); err != nil {
 		return log.NoProducer, err
@@ -40,6 +42,7 @@ func (b *Broker) InitTxn(ctx context.Context, id string, timeout time.Duration, 
 	return b.initTxn(ctx, id, timeout, current)
 }
 
+// initTxn is InitTxn without the checks for a reserved id and for the timeout, so that large SQL commits (log.Bulk) can use it.
 func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, current log.TxnProducer) (next log.TxnProducer, err error) {
 	if id == "" || len(id) > maxTxnID {
 		return log.NoProducer, errs.New(errs.Invalid, "a transactional id must have 1 to %d bytes", maxTxnID)
@@ -57,12 +60,12 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 			case isOutdated && (!isRetry || t.status == log.TxnOngoing):
 				return nil, nil, errs.New(errs.Conflict, "%w: %d is not the producer of %q", log.ErrProducerFenced, current.ID, id)
 			case isRetry:
-				next = t.producer // a retry, whose original may not be durable yet
+				next = t.producer // This is a retry. The event is written again, so that the response waits until the original is durable.
 				return nil, []event{txnChanged{t.txnHeader}}, nil
 			}
 			h := txnHeader{id: id, status: log.TxnEmpty, previous: current, timeout: timeout.Milliseconds(), updated: now}
 			if t != nil {
-				h.started = t.started // so that the next transaction begins later, whatever the clock says
+				h.started = t.started // The last start time is kept, so that the next transaction gets a later one even if the clock goes back.
 			}
 			var markers []log.PartitionBatch
 			if t != nil && t.producer.Epoch < lastEpoch {
@@ -97,12 +100,13 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 	}
 }
 
-// AddTxnPartitions adds partitions to the transaction of an id, and begins it. Errors: ErrProducerMapping, ErrProducerFenced.
+// AddTxnPartitions adds partitions to the transaction of a transactional id, and begins that transaction if none is ongoing. Errors:
+// ErrProducerMapping, ErrProducerFenced.
 func (b *Broker) AddTxnPartitions(ctx context.Context, id string, p log.TxnProducer, partitions []log.Partition) error {
 	if err := checkNotReserved(id); err != nil {
 		return err
 	}
-	named := make(map[log.Partition]bool) // clients may name one any number of times
+	named := make(map[log.Partition]bool) // The set removes duplicates, because a client may list a partition any number of times.
 	for _, p := range partitions {
 		named[p] = true
 	}
@@ -130,7 +134,8 @@ func (b *Broker) AddTxnOffsets(ctx context.Context, id string, p log.TxnProducer
 		if !join && t.status != log.TxnOngoing {
 			return nil, nil, errs.New(errs.Conflict, "%w: %q has no ongoing transaction", log.ErrTxnState, id)
 		}
-		if size := t.size + offsetSize(offsets...); size > maxTxnOffsets { // offsets that the new ones replace still count
+		// The size is an upper bound, because it still counts any offsets that the new ones replace.
+		if size := t.size + offsetSize(offsets...); size > maxTxnOffsets {
 			return nil, nil, errs.New(errs.Limit, "%w: the offsets of a transaction of %q take %v, the limit is %v", log.ErrTooLarge, id, size, maxTxnOffsets)
 		}
 		return nil, append(t.begin(now), txnOffsets{id, offsets}), nil
@@ -160,7 +165,8 @@ func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commi
 		switch {
 		case err == nil:
 			for i := range end.offsets {
-				end.offsets[i].At = ticket.Offsets[len(ticket.Offsets)-1] + int64(i) // The offsets are the append's last batch.
+				// The committed consumer offsets are the records of the append's last batch.
+				end.offsets[i].At = ticket.Offsets[len(ticket.Offsets)-1] + int64(i)
 			}
 			return end.next, end.offsets, nil
 		case !errors.Is(err, errNeedsID):
@@ -172,7 +178,8 @@ func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commi
 	}
 }
 
-// endTxnCall has the arguments and results of one EndTxn. spareProducerID is for when the epochs run out, or -1.
+// endTxnCall has the arguments and results of one EndTxn. spareProducerID is a newly allocated producer id, which the producer gets if its epoch
+// cannot be bumped any further. It is -1 if none has been allocated.
 type endTxnCall struct {
 	id              string
 	producer        log.TxnProducer
@@ -190,15 +197,16 @@ func (e *endTxnCall) status() log.TxnStatus {
 	return log.TxnAborted
 }
 
-// decide returns the markers, the offsets and the event that end the transaction, and sets e.next and e.offsets. A retry with bump is
-// recognized first, because it presents the producer's previous epoch, which would otherwise be fenced.
+// decide returns what to write in order to end the transaction: the batches with its markers and consumer offsets, and the change of its status. It
+// also sets e.next and e.offsets. It first checks for a retry of a request that bumped the epoch, because such a retry presents the previous epoch,
+// and would otherwise be fenced.
 func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, events []event, err error) {
 	e.next, e.offsets = e.producer, nil
 	if t := s.txns[e.id]; t != nil && e.bump && t.previous == e.producer && t.status != log.TxnOngoing {
 		if t.status != e.status() {
 			return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
 		}
-		e.next = t.producer // a retry, whose original may not be durable yet
+		e.next = t.producer // This is a retry. The event is written again, so that the response waits until the original is durable.
 		return nil, []event{txnChanged{t.txnHeader}}, nil
 	}
 	t, err := s.txn(e.id, e.producer)
@@ -209,7 +217,7 @@ func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, 
 	case !e.bump && t.status != log.TxnEmpty && t.status != e.status():
 		return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
 	case !e.bump:
-		return nil, []event{txnChanged{t.txnHeader}}, nil // a retry, or an empty transaction
+		return nil, []event{txnChanged{t.txnHeader}}, nil // The request is a retry, or the transaction is empty, so the status stays.
 	}
 	h := t.txnHeader
 	h.status, h.updated, h.previous = e.status(), now, log.NoProducer
@@ -272,7 +280,7 @@ func (s *state) buildMarkers(t *txn, commit bool, epoch int16, now int64) (batch
 	for p := range t.partitions {
 		ps := s.partitions[p]
 		if ps == nil {
-			continue // dropped
+			continue // The partition was dropped.
 		}
 		first, has := ps.open[t.producer.ID]
 		if !has {
@@ -297,6 +305,7 @@ func (s *state) buildMarkers(t *txn, commit bool, epoch int16, now int64) (batch
 	return batches, nil
 }
 
+// transact queues the batches and state changes that the function decide returns, and waits until they are durable.
 func (b *Broker) transact(ctx context.Context, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	ticket, err := b.order(decide)
 	if err != nil {
@@ -305,12 +314,14 @@ func (b *Broker) transact(ctx context.Context, decide func(s *state, now int64) 
 	return ticket, ticket.Wait(ctx)
 }
 
-// order queues the batches and events that decide returns for the sequencer's state. It does not wait until they are durable.
+// order calls decide with the log's newest state, and queues the batches and state changes that it returns. It does not wait until they are
+// durable.
 func (b *Broker) order(decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	return b.orderAppend(log.Append{}, decide)
 }
 
-// orderAppend is order with the batches of a placed before those that decide returns.
+// orderAppend calls decide with the log's newest state, and queues one append that has a.Batches, followed by the batches that decide returns. It
+// does not wait until the append is durable.
 func (b *Broker) orderAppend(a log.Append, decide func(s *state, now int64) ([]log.PartitionBatch, []event, error)) (*log.Ticket, error) {
 	return b.sequencer.transact(b.leadership, b.budget, a, decide)
 }
@@ -318,7 +329,8 @@ func (b *Broker) orderAppend(a log.Append, decide func(s *state, now int64) ([]l
 // AdmitTxns sets the hook that runs when a Kafka transaction commits records for a topic with an admission hook.
 func (b *Broker) AdmitTxns(hook log.TxnHook) { b.hooks.SetTxn(hook) }
 
-// admitEnd submits an EndTxn, through the hook when it commits records of topics that have one.
+// admitEnd calls submit to end a Kafka transaction. If the transaction commits records to topics that have an admission hook, the call goes through
+// the hook that AdmitTxns has set, which gets those records and may refuse the commit.
 func (b *Broker) admitEnd(ctx context.Context, e *endTxnCall, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	hook := b.hooks.Txn()
 	if hook == nil || !e.commit {
@@ -332,7 +344,7 @@ func (b *Broker) admitEnd(ctx context.Context, e *endTxnCall, submit func() (*lo
 		return nil, err
 	}
 	batches, err := b.readTxn(ctx, ranges)
-	if err == errLargeTxn { // The hook then gets only the partitions, each as a batch without bytes.
+	if err == errLargeTxn { // The records do not fit in memory, so the hook gets only their partitions, each as a batch without bytes.
 		batches, err = nil, nil
 		for _, r := range ranges {
 			batches = append(batches, log.PartitionBatch{Partition: r.Partition})
@@ -378,7 +390,7 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 	defer q.mu.Unlock()
 	t := q.mu.state.txns[id]
 	if t == nil || q.checkWritableLocked(b.leadership) != nil {
-		return nil, nil // the caller's submit reports the error
+		return nil, nil // No hook runs, and the caller gets the error when it tries to end the transaction.
 	}
 	for p := range t.partitions {
 		ps := q.mu.state.partitions[p]
@@ -389,14 +401,15 @@ func (b *Broker) hookedRanges(id string) (ranges []log.TxnRange, written *log.Ti
 			ranges = append(ranges, log.TxnRange{Partition: p, Producer: t.producer.ID, First: max(first, ps.start)})
 		}
 	}
-	// The ticket of a retry is done when the append that it names is durable. Here that is the transaction's last append.
+	// retryLocked is made for producer retries, but returns what is needed here too: a ticket that is done when a given append is durable. That
+	// append is the transaction's last one.
 	return ranges, q.retryLocked(rememberedWrite{position: log.Position{Sequence: t.last}}, nil)
 }
 
 // expireTxns aborts the transactions that take longer than their timeout, until ctx ends. Their producers are fenced.
 func (b *Broker) expireTxns(ctx context.Context) {
 	for _, t := range b.leadership.abandonedBulks {
-		_ = b.abortTimedOut(ctx, t) // if this fails, the next log.Bulk with the same id aborts it
+		_ = b.abortTimedOut(ctx, t) // If the abort fails, the next large SQL commit that reuses the transactional id aborts the transaction.
 	}
 	firstSeen := map[txnInstance]time.Time{}
 	for clock.Sleep(ctx, min(txnTick, b.opts.CleanInterval)) {
@@ -409,7 +422,7 @@ func (b *Broker) expireTxns(ctx context.Context) {
 		firstSeen = make(map[txnInstance]time.Time, len(before))
 		for _, t := range b.ongoingTxns() {
 			if strings.HasPrefix(t.ID, bulkPrefix) {
-				continue // a large SQL commit has no timeout, and ends with the process
+				continue // A large SQL commit has no timeout. If the process stops, the next run aborts the commit.
 			}
 			begun := txnInstance{t.ID, t.Started.UnixNano()}
 			at, again := before[begun]
@@ -418,14 +431,15 @@ func (b *Broker) expireTxns(ctx context.Context) {
 			}
 			firstSeen[begun] = at
 			if now.Sub(t.Started) > t.Timeout || now.Sub(at) > t.Timeout {
-				_ = b.abortTimedOut(ctx, t) // tried again at the next tick
+				_ = b.abortTimedOut(ctx, t) // A failed abort is retried in the next round.
 			}
 		}
 	}
 }
 
-// txnInstance identifies an ongoing transaction, so that expireTxns can also measure its age from when it first saw it. The log's time never
-// goes back, so after the clock is set back a transaction may begin in the future. Readers of committed records would wait until then.
+// txnInstance identifies one ongoing transaction by its transactional id and start time, so that expireTxns can also measure its age from when it
+// first saw it. The start time alone is not enough. The log's time never goes back, so after the clock is set back, a transaction may start in the
+// future. It would not time out before then, and would block the readers of committed records.
 type txnInstance struct {
 	id      string
 	started int64
@@ -435,7 +449,7 @@ func (b *Broker) abortTimedOut(ctx context.Context, late log.Txn) error {
 	_, err := b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 		t, err := s.txn(late.ID, late.Producer)
 		if err != nil || t.status != log.TxnOngoing || !unixNano(t.started).Equal(late.Started) {
-			return nil, nil, nil // it has ended meanwhile
+			return nil, nil, nil // The transaction has ended meanwhile.
 		}
 		h := t.txnHeader
 		h.status, h.updated, h.previous = log.TxnAborted, now, log.NoProducer
@@ -446,7 +460,7 @@ func (b *Broker) abortTimedOut(ctx context.Context, late log.Txn) error {
 	return err
 }
 
-// TxnProducer is the producer of a transactional id.
+// TxnProducer returns the current producer id and epoch of a transactional id. ok is false if the id is unknown.
 func (b *Broker) TxnProducer(id string) (p log.TxnProducer, ok bool) {
 	b.durable.mu.RLock()
 	defer b.durable.mu.RUnlock()
@@ -457,7 +471,7 @@ func (b *Broker) TxnProducer(id string) (p log.TxnProducer, ok bool) {
 	return t.producer, true
 }
 
-// Txns lists the transactional ids, by name.
+// Txns describes all transactional ids, sorted by id.
 func (b *Broker) Txns() []log.Txn {
 	out := b.txns(false)
 	slices.SortFunc(out, func(a, b log.Txn) int { return strings.Compare(a.ID, b.ID) })
@@ -466,7 +480,7 @@ func (b *Broker) Txns() []log.Txn {
 
 func (b *Broker) ongoingTxns() []log.Txn { return b.txns(true) }
 
-// txns returns the transactional ids, or only those that have a transaction under way.
+// txns describes all transactional ids or, if the parameter ongoing is true, only those with an ongoing transaction.
 func (b *Broker) txns(ongoing bool) (out []log.Txn) {
 	d := b.durable
 	d.mu.RLock()
@@ -485,8 +499,8 @@ func (b *Broker) txns(ongoing bool) (out []log.Txn) {
 	return out
 }
 
-// TxnGroups returns the consumer groups whose offsets the ongoing transaction of an id would commit, including requests that are not durable
-// yet.
+// TxnGroups returns the consumer groups whose offsets the ongoing transaction of a transactional id would commit. It includes offsets whose
+// addition is not durable yet.
 func (b *Broker) TxnGroups(id string) (groups []string) {
 	q := b.sequencer
 	q.mu.Lock()
@@ -501,7 +515,7 @@ func (b *Broker) TxnGroups(id string) (groups []string) {
 	return groups
 }
 
-// PendingOffsets returns the keys of a group's offsets that are part of ongoing transactions.
+// PendingOffsets returns the record keys of the offsets that ongoing transactions would commit for a consumer group.
 func (b *Broker) PendingOffsets(group string) (keys [][]byte) {
 	d := b.durable
 	d.mu.RLock()

@@ -13,20 +13,21 @@ import (
 	"github.com/miracledb/miracledb/log/aborted"
 )
 
-// This file has the part of the log's state machine that tracks Kafka transactions: the events that change a transactional id, and each
-// partition's open and aborted transactions. The requests in txn.go create the events.
+// This file has the part of the log's state machine that tracks Kafka transactions. It defines the events (state changes in the journal) that
+// change a transactional id, and it maintains each partition's open and aborted transactions. The requests in txn.go create the events.
 
 const (
-	// txnExpiry is transactional.id.expiration.ms.
+	// txnExpiry is how long an idle transactional id is remembered, in nanoseconds (Kafka's transactional.id.expiration.ms).
 	txnExpiry = int64(7 * 24 * 3600 * 1e9)
 	// maxTxns and maxTxnID bound the number of transactional ids and the length of each, which clients choose.
 	maxTxns  = 100_000
 	maxTxnID = 4096
-	// maxTxnOffsets bounds the offsets that one transaction commits: 100,000 partitions have room.
+	// maxTxnOffsets bounds the total size of the consumer offsets that one transaction commits. It is enough for 100,000 partitions.
 	maxTxnOffsets = 16 * limit.MiB
-	// offsetBatchSize is about the size of a record batch of those offsets. It fits a journal entry even with the smallest journal files.
+	// offsetBatchSize is the approximate size in bytes of each record batch of a transaction's consumer offsets. Such a batch fits a journal entry
+	// even with the smallest journal files.
 	offsetBatchSize = 8 << 10
-	// lastEpoch is the highest epoch that a producer gets: the one above is left for the marker that fences it.
+	// lastEpoch is the highest epoch that a producer gets. The next value is reserved for the abort marker that fences such a producer.
 	lastEpoch = math.MaxInt16 - 1
 )
 
@@ -36,13 +37,13 @@ type txn struct {
 	// instead.
 	txnHeader
 	partitions map[log.Partition]bool
-	offsets    map[string]log.TxnOffset // to be committed with it, by group and key
-	size       limit.Bytes              // of offsets
+	offsets    map[string]log.TxnOffset // the consumer offsets to commit, by group and key
+	size       limit.Bytes              // the total size of those offsets
 	// last is the sequence of the newest append with records of the transaction. Snapshots do not store it.
 	last uint64
 }
 
-// txnHeader is what a txnChanged event sets.
+// txnHeader has the scalar fields of a transactional id's state, which a txnChanged event replaces all at once.
 type txnHeader struct {
 	id       string
 	producer log.TxnProducer
@@ -79,7 +80,8 @@ func decodeTxnHeader(d *decoder) txnHeader {
 	return h
 }
 
-// txnChanged sets the header of a transactional id. A transaction that is not ongoing has no partitions and no offsets.
+// txnChanged is the event that replaces the txnHeader of a transactional id. Unless the new status is ongoing, it also clears the transaction's
+// partitions and consumer offsets.
 type txnChanged struct{ txnHeader }
 
 func (c txnChanged) kind() eventKind   { return eventTxn }
@@ -173,7 +175,7 @@ func (o txnOffsets) apply(s *state) {
 	}
 }
 
-// offsetSize is the bytes of offsets.
+// offsetSize returns the total size of the consumer offsets, in bytes.
 func offsetSize(offsets ...log.TxnOffset) (size limit.Bytes) {
 	for i := range offsets {
 		size += limit.Bytes(len(offsets[i].Group) + len(offsets[i].Key) + len(offsets[i].Value))
@@ -194,7 +196,8 @@ type marker struct {
 	first            int64 // the offset of the transaction's first record in the partition
 }
 
-// trackTxn updates a partition's open and aborted transactions for the transactional batch or the marker at offset.
+// trackTxn updates a partition's open and aborted transactions for a batch that was appended at offset. It ignores a batch that is neither
+// transactional nor a marker.
 func (s *state) trackTxn(p *partitionState, pt *batchInfo, offset int64) {
 	switch {
 	case pt.marker.isMarker:
@@ -230,11 +233,12 @@ func (p *partitionState) forgetAborted(below int64) {
 // dropAborted drops the first n aborted transactions from memory. It does not clear the elements, because readers may still hold the slice.
 func (p *partitionState) dropAborted(n int) {
 	if p.aborted = p.aborted[n:]; len(p.aborted) == 0 {
-		p.aborted = nil // an idle partition holds nothing
+		p.aborted = nil // The array is freed, so that an idle partition holds no memory for it.
 	}
 }
 
-// sortAborted sorts a complete list of aborted transactions, and computes for each the last stable offset after its end.
+// sortAborted sorts a partition's complete list of aborted transactions by their end offsets. It also computes, for each transaction, the
+// partition's last stable offset just after that transaction ended.
 func (p *partitionState) sortAborted() {
 	slices.SortStableFunc(p.aborted, func(a, b abortedTxn) int { return cmp.Compare(a.Last, b.Last) })
 	stable := p.stable()
@@ -244,7 +248,7 @@ func (p *partitionState) sortAborted() {
 	}
 }
 
-// stable is the last stable offset: the first record of the oldest open transaction.
+// stable returns the last stable offset: the first offset of the oldest open transaction, or the partition's end if none is open.
 func (p *partitionState) stable() int64 {
 	stable := p.next
 	for _, first := range p.open {
@@ -253,7 +257,8 @@ func (p *partitionState) stable() int64 {
 	return stable
 }
 
-// abandonTxns aborts all open transactions without markers. A restore has their records but not their state, so nobody could end them.
+// abandonTxns aborts all open transactions, without writing abort markers. A restore recovers the records of such transactions but not their
+// coordinator's state, so no producer could end them.
 func (s *state) abandonTxns() {
 	for _, p := range s.partitions {
 		for producer, first := range p.open {
@@ -276,22 +281,22 @@ func (s *state) txn(id string, p log.TxnProducer) (*txn, error) {
 	return t, nil
 }
 
-// begin returns the event that begins a transaction, none when it is ongoing.
+// begin returns the event that begins a transaction for t, or nil if one is already ongoing.
 func (t *txn) begin(now int64) []event {
 	if t.status == log.TxnOngoing {
 		return nil
 	}
 	h := t.txnHeader
-	h.started = max(now, h.started+1) // the start time distinguishes it from the previous transaction
+	h.started = max(now, h.started+1) // The start time must differ from that of the previous transaction, because it tells the two apart.
 	h.status, h.updated, h.previous = log.TxnOngoing, now, log.NoProducer
 	return []event{txnChanged{h}}
 }
 
-// joinTxns checks that each transactional batch of an append belongs to its producer's ongoing transaction. If the append may join
-// unannounced (log.Append.JoinTxn), it returns the events that begin the transaction and add the partitions. Errors: ErrTxnState,
-// ErrProducerFenced.
+// joinTxns checks that each transactional batch of an append is for a partition in its producer's ongoing transaction. With log.Append.JoinTxn
+// (KIP-890), a batch may add its partition by itself. joinTxns then returns the events that begin the transaction and add the partitions. Errors:
+// ErrTxnState, ErrProducerFenced.
 func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
-	var joining *txn // the transaction of the last event; an append usually has only one
+	var joining *txn // the transaction that the last element of events adds partitions to
 	for i := range it.parts {
 		pt, p := &it.parts[i], it.entry.Batches[i].Partition
 		if !pt.transactional {
@@ -304,7 +309,7 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 		}
 		t := s.txnOf[pt.producer.id]
 		if t != nil && !it.bulk && checkNotReserved(t.id) != nil {
-			t = nil // to a client, the producer of a large SQL commit does not exist
+			t = nil // A client must not write into the transaction of a large SQL commit, so its producer is treated as unknown.
 		}
 		switch {
 		case t == nil:

@@ -13,21 +13,23 @@ import (
 // This file computes which segments of a topic have expired, and reports each topic's size on disk. The report shows the bytes that would
 // be gone but for a pin: a Position after which some reader, such as a backup, has yet to read the log.
 
-// expiryFunc returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. kept
-// is the sequence of the newest append that may be removed. It considers retention and Options.Cut, but not compaction.
+// expiryFunc returns a function that computes the offset below which a partition of t may lose its segments, or -1 if it keeps them all. A segment
+// always stays if it has an append whose sequence is above the parameter kept. The function considers retention and Options.Cut, but not
+// compaction.
 func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, kept uint64) func([]segment.Info) int64 {
 	deletes, compacts := t.Cleanup()
 	if t.ID == log.CatalogTopicID {
 		return func([]segment.Info) int64 { return -1 }
 	}
 	age, size := b.RetentionMS(t), b.retention(t, "retention.bytes")
-	cut := uint64(0) // The appends up to this sequence may go regardless of retention.
+	cut := uint64(0) // The appends up to this sequence may be removed regardless of retention.
 	h := *history
-	if now.Before(h.Jumped) { // the clock was set back, and records are judged by the clock
+	// The clock was set back after its forward jump. Retention judges records by the clock, so that jump no longer suspends it.
+	if now.Before(h.Jumped) {
 		h.Jumped = time.Time{}
 	}
 	if since := h.RetentionSuspendedSince(); !since.IsZero() && now.Sub(since).Milliseconds() < age {
-		age = -1 // No segment expires by age.
+		age = -1 // Retention by age is suspended, after a restore to the past or a forward jump of the clock.
 	}
 	if b.opts.Cut != nil && !compacts {
 		cut = min(kept, b.settledAt(b.opts.Cut(t.ID)))
@@ -38,7 +40,8 @@ func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, k
 			start = b.firstRetainedOffset(age, size, infos, now, kept)
 		}
 		if cut > 0 {
-			const anyAge, noBytes = -1, 0 // With these limits every segment has expired, and only cut stops the removal.
+			// With these limits every segment counts as expired, so only the sequence in the variable cut stops the removal.
+			const anyAge, noBytes = -1, 0
 			start = max(start, b.firstRetainedOffset(anyAge, noBytes, infos, now, cut))
 		}
 		return start
@@ -50,12 +53,12 @@ type Usage struct {
 	Topic   log.Topic
 	Dropped bool
 	Bytes   int64
-	// Held are the bytes that only a pin keeps from being removed. Holder is the holder of the lowest pin.
+	// Held is the number of bytes that would be removed if no reader had pinned the log. Holder names the reader with the oldest pin.
 	Held   int64
 	Holder string
 }
 
-// Usage describes the topics, and those that were dropped and still have files.
+// Usage returns the size on disk of each topic, including the dropped topics that still have files.
 func (b *Broker) Usage() []Usage {
 	pins, holder := b.pins.all(), ""
 	for _, name := range slices.Sorted(maps.Keys(pins)) {
@@ -66,8 +69,8 @@ func (b *Broker) Usage() []Usage {
 	return b.usage(holder, b.removableThrough(), b.pins.lowestSequence())
 }
 
-// usage counts in Usage.Held the expired segments with an append whose sequence is above kept, and the topics that were dropped at a
-// sequence above pinned.
+// usage returns the size on disk of each topic. In Usage.Held it counts the expired segments that have an append with a sequence above the
+// parameter kept, and the topics that were dropped at a sequence above the parameter pinned.
 func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 	now, history := b.opts.Clock.Now(), b.History()
 	for _, t := range b.Topics() {

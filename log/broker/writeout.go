@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// Before a checkpoint, writeOut is repeated for the bytes that arrived meanwhile: up to writeOutRounds times, and until one call writes
-	// less than writeOutLeft.
+	// writeOutRounds and writeOutLeft end the writeback of segments that precedes a checkpoint. The writeback is repeated for the bytes that have
+	// arrived meanwhile, until it has run writeOutRounds times or one round writes fewer than writeOutLeft bytes.
 	writeOutRounds = 4
 	writeOutLeft   = 32 << 20
 	// The log is quiet if it grows by less than maxQuietBytes in a quietPeriod.
@@ -15,9 +15,9 @@ const (
 	maxQuietBytes = 8 << 20
 )
 
-// writeOutLoop writes dirty pages of segments back to the disk in small pieces, while appends go on. It does so before each checkpoint,
-// because nothing is flushed while a checkpoint syncs. It also does so while the log is quiet, because the kernel would otherwise write them
-// all at once and delay the journal's next sync.
+// writeOutLoop writes the dirty pages of segments back to the disk in small pieces, while appends go on. It does so before each checkpoint, to
+// shorten the checkpoint's sync, during which no append can be written to segments. It also does so while the log is quiet, because the kernel
+// would otherwise write all those pages at once, and delay the journal's next sync.
 func (b *Broker) writeOutLoop(ctx context.Context) {
 	ticker := time.NewTicker(quietPeriod)
 	defer ticker.Stop()
@@ -51,7 +51,7 @@ func (b *Broker) writeOutLoop(ctx context.Context) {
 	}
 }
 
-// writeOut writes back most of the flushed bytes of all segments, and returns how many there were.
+// writeOut writes most of the dirty pages of all segments back to the disk, and returns the number of bytes.
 func (b *Broker) writeOut() (n int64) {
 	for _, s := range b.durable.stores() {
 		n += s.WriteOut()
