@@ -22,7 +22,7 @@ const maxSASL = 1024
 // maxPassword bounds a cleartext password.
 const maxPassword = 8 << 10
 
-// ListenerName is the name of the PostgreSQL listener in the gate's audit events and metrics.
+// ListenerName is the name of the PostgreSQL listener in audit events and metrics.
 const ListenerName = "postgresql"
 
 // The codes of the Authentication message (PostgreSQL 55.7), and the name of the SCRAM mechanism with channel binding.
@@ -47,7 +47,7 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
-	role, open := gate.Identify(v) // open says that this client needs no password.
+	role, open := gate.Identify(v) // The result open is true if this client needs no password.
 	audited := false
 	isTrusted := open && !c.untrusted
 	hasCertificate := role != nil && c.certificateName == role.Name
@@ -70,8 +70,8 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 	return role, nil
 }
 
-// checkPassword checks the client's password. It uses SCRAM, unless the stored password cannot be verified that way and the connection is private.
-// audited reports that the gate has already recorded the login.
+// checkPassword checks the client's password. It uses SCRAM, unless the stored password cannot be verified that way and the connection is encrypted
+// or local. In that case it asks for the cleartext password. The result audited is true if the login is already in the audit log.
 func (c *conn) checkPassword(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
 	if err = gate.Try(v); err == nil {
 		err = gate.Closed(v)
@@ -104,7 +104,7 @@ func (c *conn) authenticateCleartext(ctx context.Context, gate *access.Gate, v a
 	return role, !known, nil
 }
 
-// authenticateSCRAM runs the SCRAM-SHA-256 exchange. It runs even if the user does not exist, so that the client cannot tell.
+// authenticateSCRAM runs the SCRAM-SHA-256 exchange. It does so even for an unknown user, so that the client cannot find out which users exist.
 func (c *conn) authenticateSCRAM(ctx context.Context, gate *access.Gate, v access.Visit) (*access.Role, error) {
 	c.begin('R')
 	c.int32(authSASL)
@@ -118,7 +118,7 @@ func (c *conn) authenticateSCRAM(ctx context.Context, gate *access.Gate, v acces
 	if err != nil {
 		return nil, err
 	}
-	// SASLInitialResponse has the mechanism's name and the length of the first token. The length -1, for no token, is refused.
+	// SASLInitialResponse has the mechanism's name, the length of the first token, and the token. A length of -1, which means no token, is refused.
 	mechanism, rest, _ := bytes.Cut(first, []byte{0})
 	bound := string(mechanism) == scramPlus
 	wasOffered := string(mechanism) == string(access.ScramSHA256) || (bound && c.channelBinding != nil)

@@ -10,11 +10,16 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 )
 
+// This file reads a connection's messages and sends its responses. Responses collect in conn.out, which is flushed before any read that may block.
+
+// flush sends the buffered responses to the client.
 func (c *conn) flush() error {
 	if len(c.out) == 0 {
 		return nil
 	}
-	if c.termination.reason() != nil { // The outcome of a commit may be ready long after the termination, so the write deadline is renewed.
+	// A connection that is being terminated has a short write deadline. It is renewed here, because the outcome of a commit may be ready long after
+	// the termination began.
+	if c.termination.reason() != nil {
 		c.termination.limitWrite()
 	}
 	_, err := c.net.Write(c.out)
@@ -32,8 +37,8 @@ func (c *conn) fatal(err error) error {
 	return err
 }
 
-// read reads one message whose body has at most most bytes. If the read may block, it first flushes the responses, for which the client may
-// be waiting. The body is valid until the next read.
+// read reads one message, and refuses a body that is larger than the parameter most. If the read may block, it first flushes the responses, for
+// which the client may be waiting. The body is valid until the next read.
 func (c *conn) read(most limit.Bytes) (tag byte, body []byte, err error) {
 	if c.in.Buffered() < 5 {
 		if err := c.flush(); err != nil {

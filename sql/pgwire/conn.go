@@ -30,10 +30,10 @@ const (
 	readBuffer = 16 << 10
 )
 
-// conn is one client's connection. One goroutine runs it. While that goroutine waits for the client, another may write notifications: see
-// idle.
+// conn is one client's connection. One goroutine runs it. While that goroutine waits for the client, another may write LISTEN notifications. The
+// lock in the field idle keeps the two apart.
 type conn struct {
-	// accepted is the connection as the listener has returned it, by which the Server knows it.
+	// accepted is the original connection from the listener, without TLS or other wrappers. It is the key in the Server's maps of connections.
 	accepted net.Conn
 
 	server *Server
@@ -56,7 +56,7 @@ type conn struct {
 	// skipUntilSync is set after an error in the extended protocol: messages are ignored until Sync.
 	skipUntilSync bool
 	head          [5]byte
-	body          []byte // of the last message; reused
+	body          []byte // the body of the last message; its memory is reused
 	messages      messages
 	termination   termination
 	idle          idle
@@ -64,7 +64,7 @@ type conn struct {
 	poller        poller
 }
 
-// messages are the decoders, reused.
+// messages has one decoded message of each type in the extended protocol. They are reused to avoid allocations.
 type messages struct {
 	parse    pgproto3.Parse
 	bind     pgproto3.Bind
@@ -98,7 +98,7 @@ func (c *conn) run(ctx context.Context) {
 	c.watcher = newDisconnectWatcher(c.termination.socket, cancel)
 	defer c.watcher.end()
 	defer c.idle.delivering.Wait()
-	defer cancel() // This runs before the Wait above, and ends the goroutine that delivers notifications.
+	defer cancel() // This second cancel runs before the deferred Wait, and ends the goroutine that delivers notifications, so that Wait can return.
 	c.idle.Lock()
 	defer c.idle.Unlock()
 	c.idle.readyForQuery = true
@@ -146,7 +146,7 @@ func (c *conn) handleMessage(ctx context.Context, tag byte, body []byte) error {
 			return nil
 		}
 		return c.handleQuery(ctx, body)
-	case 'd', 'c', 'f': // CopyData, CopyDone and CopyFail: the rest of a COPY that has failed
+	case 'd', 'c', 'f': // CopyData, CopyDone and CopyFail arrive here only after a COPY has failed, and are ignored.
 		return nil
 	case 'p', 'F': // PasswordMessage and FunctionCall
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "unexpected message %q", tag))
@@ -193,8 +193,8 @@ func isConnectionError(err error) bool {
 	return errors.As(err, &b)
 }
 
-// reportError sends the error of a statement. If the connection is being terminated, the FATAL message that follows replaces that error, unless
-// the error is the outcome of a commit.
+// reportError sends the error of a statement. If the connection is being terminated, it sends nothing, because a FATAL message follows. An error
+// that tells the outcome of a commit is sent even then.
 func (c *conn) reportError(err error) {
 	if c.termination.reason() != nil && !isCommitOutcome(err) {
 		c.termination.unanswered = true
@@ -369,7 +369,7 @@ func (c *conn) handleParse(ctx context.Context) error {
 	return nil
 }
 
-// findStatement finds a prepared statement.
+// findStatement returns the prepared statement with a name, or the unnamed statement if the name is empty.
 func (c *conn) findStatement(name string) (*statement, error) {
 	if name == "" {
 		if c.unnamed == nil {
@@ -399,7 +399,8 @@ func (c *conn) handleBind(context.Context) error {
 	if old := c.portals[m.DestinationPortal]; old != nil {
 		c.dropPortal(m.DestinationPortal, old)
 	}
-	p := &portal{st: st, formats: m.ResultFormatCodes, savepoints: c.session.Savepoints()} // Decode makes a new list for each message.
+	// The portal may keep m.ResultFormatCodes although m is reused, because Decode allocates that slice anew for each message.
+	p := &portal{st: st, formats: m.ResultFormatCodes, savepoints: c.session.Savepoints()}
 	if st.prepared != nil {
 		if err := c.decodeArguments(p, m); err != nil {
 			return err
@@ -509,7 +510,7 @@ func (c *conn) handleExecute(ctx context.Context) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "portal %q cannot be run", m.Portal)
 	}
 	if p.result == nil {
-		more := !c.syncFollows() // Further statements may share this one's implicit transaction.
+		more := !c.syncFollows() // Unless Sync is the next message, further statements may share this statement's implicit transaction.
 		if err := c.applyRateLimit(ctx, more, p.st.prepared.Statement()); err != nil {
 			return err
 		}
@@ -534,13 +535,13 @@ func (c *conn) handleExecute(ctx context.Context) error {
 	return c.writePortalRows(ctx, p, int64(m.MaxRows))
 }
 
-// writePortalRows writes the next rows of a portal, up to most of them, or all if most is 0.
+// writePortalRows writes the next rows of a portal. The parameter most is the row limit of the Execute message, and 0 means no limit.
 func (c *conn) writePortalRows(ctx context.Context, p *portal, most int64) error {
 	cols := p.result.Columns()
 	n := int64(0)
 	for {
 		if most > 0 && n == most {
-			c.writeEmpty('s') // PortalSuspended, even if no row is left, as in PostgreSQL
+			c.writeEmpty('s') // PortalSuspended is sent even if no row is left, as in PostgreSQL.
 			p.resumed = true
 			return nil
 		}
@@ -569,7 +570,7 @@ func (c *conn) writePortalRows(ctx context.Context, p *portal, most int64) error
 	c.writeNotices()
 	tag := p.result.Tag()
 	if p.resumed && strings.HasPrefix(tag, "SELECT ") {
-		tag = "SELECT " + strconv.FormatInt(n, 10) // the rows of this Execute
+		tag = "SELECT " + strconv.FormatInt(n, 10) // The tag of a resumed portal counts only the rows of this Execute.
 	}
 	c.writeCommandComplete(tag)
 	return nil

@@ -13,9 +13,12 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
+// This file runs COPY FROM STDIN (copyIn) and COPY TO STDOUT (copyOut). For COPY FROM, a rowReader for the text, CSV or binary format splits the
+// client's data into rows, and copyLoad (copybatch.go) passes them to the session. For COPY TO, rowWriter encodes the rows.
+
 // rowReader splits the data of a COPY FROM into rows. The data arrives in messages of any size, which need not end at a row.
 type rowReader interface {
-	// feed takes the next bytes, and adds the complete rows to a batch. end is set if no more bytes follow.
+	// feed takes the next bytes in b, and adds each complete row to the batch. The parameter end is true if no more bytes follow.
 	feed(to *copyBatch, b []byte, end bool) error
 }
 
@@ -86,7 +89,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 	}
 }
 
-// copyOut runs COPY TO STDOUT: one CopyData per row, as PostgreSQL does and some clients expect.
+// copyOut runs COPY TO STDOUT. It sends one CopyData message for each row, as PostgreSQL does and as some clients expect.
 func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
 	c.writeCopyResponse('H', cp)
 	w := rowWriter{conn: c, cp: cp}
@@ -136,7 +139,7 @@ func (w *rowWriter) begin() {
 	}
 }
 
-// binarySignature begins a binary COPY (PostgreSQL, COPY, Binary Format): signature, flags, extension length.
+// binarySignature is the header of COPY's binary format: the signature, followed by zero flags and a zero length of the header extension.
 const binarySignature = "PGCOPY\n\xff\r\n\x00\x00\x00\x00\x00\x00\x00\x00\x00"
 
 func (w *rowWriter) header() {

@@ -15,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// A batch of a COPY FROM ends with the message that brings it to copyBatchRows rows or copyBatchBytes bytes. Up to copyBatches batches are
-// in progress at once.
+// The rows of a COPY FROM are parsed in batches. A batch is full after the CopyData message that brings it to copyBatchRows rows or copyBatchBytes
+// bytes. Up to copyBatches batches are in progress at once.
 const (
 	copyBatchRows  = 512
 	copyBatchBytes = 1 << 20
@@ -26,13 +26,13 @@ const (
 // copyBatch is some rows of a COPY FROM. The text and CSV readers add unparsed fields, which parse turns into rows. The binary reader adds
 // rows directly.
 type copyBatch struct {
-	fields []field // of all lines, one after the other
+	fields []field // the fields of all lines, concatenated
 	lines  int
-	last   int // the number of the last line
+	last   int // the line number of the batch's last line, for error messages
 	bytes  int
 
 	rows    []row.Row
-	values  []row.Value // the memory of parsed rows
+	values  []row.Value // the backing array of the parsed rows
 	parsing sync.WaitGroup
 	err     error
 }
@@ -66,14 +66,17 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 	return nil
 }
 
-// copyLoad passes the data of a COPY FROM to the session, and parses it in parallel. The batches form a ring. The connection's goroutine
-// splits lines into the current batch. When that is full, it starts a goroutine that parses the batch's values, and moves on to the oldest
-// batch: it waits until that is parsed, writes its rows to the session, and reuses it. So rows are written in their order.
+// copyLoad parses the data of a COPY FROM in parallel, and passes the rows to the session in their original order. Its batches form a ring. The
+// connection's goroutine splits the input into the lines of the current batch. When that batch is full, a new goroutine parses its values, and the
+// connection's goroutine moves on to the oldest batch in the ring. It waits until that batch is parsed, writes its rows to the session, and fills
+// it anew.
 type copyLoad struct {
-	cp      *sql.Copy
-	format  row.Format
-	reader  rowReader
-	serial  bool // parse on the connection's goroutine, because values of reg* types are looked up in the session
+	cp     *sql.Copy
+	format row.Format
+	reader rowReader
+	// serial is set if a column has a type such as regclass, whose values are looked up in the session. The batches are then parsed on the
+	// connection's goroutine.
+	serial  bool
 	batches *[copyBatches]copyBatch
 	current int // the batch that is being filled
 }
@@ -86,7 +89,8 @@ func (c *conn) newCopyLoad(cp *sql.Copy) *copyLoad {
 		serial: slices.ContainsFunc(cp.Columns, func(c sql.Column) bool { return c.Type.NamesObjects() })}
 }
 
-// feed takes the next bytes. end is set if no more follow. If several rows are invalid, feed returns the error of the first.
+// feed takes the next bytes of a COPY FROM. The parameter end is true if no more follow. If several rows are invalid, it returns the error of the
+// first.
 func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 	b := &l.batches[l.current]
 	b.bytes += len(data)

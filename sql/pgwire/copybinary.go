@@ -14,11 +14,11 @@ import (
 // binaryReader reads COPY's binary format.
 type binaryReader struct {
 	columns []sql.Column
-	// rest is the input that has not formed a complete row yet. begun is set after the header, and ended after the trailer.
+	// rest is the input that does not form a complete row yet. The flag begun is set after the file header, and the flag ended after the trailer.
 	rest   []byte
 	begun  bool
 	ended  bool
-	growth row.Growth // bounds how much larger than its input the current batch may become
+	growth row.Growth // limits how much larger the current batch's parsed values may be than its input
 }
 
 func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
@@ -62,7 +62,8 @@ func (r *binaryReader) feed(to *copyBatch, b []byte, end bool) error {
 	return nil
 }
 
-// headerSize returns the size of the header with which data begins, or 0 if more bytes are needed. end says that no more will come.
+// headerSize returns the size of the binary COPY header at the start of data, or 0 if more bytes are needed. The parameter end is true if no more
+// bytes will come.
 func headerSize(data []byte, end bool) (int, error) {
 	const signatureBytes, flagBytes = 11, 4
 	fixed := len(binarySignature)
@@ -83,7 +84,7 @@ func headerSize(data []byte, end bool) (int, error) {
 	return fixed + int(extension), nil
 }
 
-// tuple reads the fields of one row; used is -1 when more bytes are needed.
+// tuple decodes the n fields of one row, and returns the number of bytes that they take. That number is -1 if the row is incomplete.
 func (r *binaryReader) tuple(data []byte, n int) (out row.Row, used int, err error) {
 	if n != len(r.columns) {
 		return nil, 0, errs.SQL(codes.BadCopyFileFormat, "row field count is %d, expected %d", n, len(r.columns))

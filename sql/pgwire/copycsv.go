@@ -57,8 +57,8 @@ func (r *csvReader) field(i int, text string, quoted bool) field {
 	return field{text: text, null: !f.ForceNotNull["*"] && !f.ForceNotNull[name]}
 }
 
-// maxSimpleLine bounds readSimpleRecord's search for a newline. In a file whose lines end with only a carriage return, each search would otherwise read
-// all the data.
+// maxSimpleLine is how many bytes readSimpleRecord searches for a newline. Without a limit, each search would read all remaining data in a file
+// whose lines end with only a carriage return.
 const maxSimpleLine = 8 << 10
 
 // readSimpleRecord is the fast path of readRecord, and does not copy each field. It handles a record on one line, with quotes only around whole fields and
@@ -100,7 +100,8 @@ func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok boo
 	}
 }
 
-// readRecord reads one record from data: its fields and length, line end included; complete is false when more bytes are needed.
+// readRecord reads the CSV record at the start of data. It returns the record's fields, and its length including the line end. The result complete
+// is false if more bytes are needed. The parameter end is true if none will come.
 func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, complete bool, err error) {
 	f := &r.cp.Format
 	if fields, n, ok := r.readSimpleRecord(data); ok {
@@ -123,7 +124,7 @@ func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, co
 				i++
 				text = append(text, data[i])
 			case c == f.Escape && i+1 == len(data) && !end && f.Escape == f.Quote:
-				return nil, 0, false, nil // the next byte says whether the quote ends here
+				return nil, 0, false, nil // Only the next byte shows whether this quote closes the value or escapes another quote.
 			case c == f.Quote:
 				quoted = false
 			default:
@@ -167,7 +168,8 @@ func (r *csvReader) isEscapable(c byte) bool {
 	return c == r.cp.Format.Quote || c == r.cp.Format.Escape
 }
 
-// appendCSV writes a value, quoted where it must be.
+// appendCSV appends the value b to dst as a CSV field. It quotes the value if force is set, or if the value could be mistaken for NULL, for the end
+// marker or for CSV syntax.
 func appendCSV(dst, b []byte, f *sql.CopyFormat, force bool) []byte {
 	quote := force || string(b) == f.Null || string(b) == `\.`
 	for _, c := range b {

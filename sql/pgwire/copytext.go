@@ -11,16 +11,19 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
+// This file reads and writes COPY's text format. textReader splits the input into lines and fields, and copyBatch.parse later converts the fields
+// into values. lineReader has the parts that the CSV reader (copycsv.go) shares.
+
 // lineReader is the state that the text and CSV readers share: the incomplete last line (rest), the line number, and the header.
 type lineReader struct {
-	fields []field // of the last line
+	fields []field // the fields of the last line; the slice is reused
 	cp     *sql.Copy
 	rest   []byte
-	// searched is the length that rest had when it was last found to be incomplete.
+	// searched is the length of the incomplete line in the field rest when it was last searched for a line end.
 	searched int
 	line     int
 	header   bool // a header line is still expected
-	ended    bool // after \.
+	ended    bool // the end-of-data marker \. has been read
 }
 
 func newLineReader(cp *sql.Copy) *lineReader {
@@ -37,7 +40,7 @@ type field struct {
 
 func (l *lineReader) withLineNumber(err error) error { return atLine(err, l.line) }
 
-// atLine adds the line to an error, keeping its SQLSTATE.
+// atLine adds the number of a COPY input line to an error's detail, and keeps its SQLSTATE.
 func atLine(err error, line int) error {
 	e, ok := err.(*errs.Error)
 	if !ok {
@@ -56,8 +59,8 @@ func appendDetail(detail string, line int) string {
 	return detail + " (" + place + ")"
 }
 
-// checkEncoding returns an error if a line is not valid UTF-8 or has a zero byte. The header is checked too, although it may be skipped: another
-// encoding marks the ends of lines differently, so rows could be taken for part of the header.
+// checkEncoding returns an error if a line is not valid UTF-8 or has a zero byte. Even a header line that is otherwise skipped is checked. Another
+// encoding, such as UTF-16, marks line ends differently, so rows could be taken for part of the header and lost.
 func (l *lineReader) checkEncoding(line []byte) error {
 	if utf8.Valid(line) && bytes.IndexByte(line, 0) < 0 {
 		return nil
@@ -78,7 +81,7 @@ func (l *lineReader) checkEncoding(line []byte) error {
 	return atLine(err, l.line+1) // The line has not been counted yet.
 }
 
-// checkHeader takes the header line; with MATCH its names must be those of the columns.
+// checkHeader consumes the header line. With the option HEADER MATCH, it checks that the line has the names of the columns.
 func (l *lineReader) checkHeader(fields []field) error {
 	l.header = false
 	if !l.cp.Format.HeaderTest {
@@ -95,8 +98,9 @@ func (l *lineReader) checkHeader(fields []field) error {
 	return nil
 }
 
-// gather adds the bytes of a message to rest, and reports whether to search it for lines now. The search starts at the beginning of the
-// incomplete line, so it waits until that line has doubled. A long line in small messages would otherwise take quadratic time.
+// gather appends the bytes of a message to l.rest, and reports whether the caller should search l.rest for complete lines. Each search starts over
+// at the beginning of the incomplete line, so the next search is put off until that line has doubled in length. A long line that arrives in small
+// messages would otherwise take quadratic time.
 func (l *lineReader) gather(b []byte, end bool) bool {
 	l.rest = append(l.rest, b...)
 	return end || len(l.rest) >= min(2*l.searched, int(limit.PGMessage))
@@ -129,7 +133,7 @@ func (l *lineReader) addLine(to *copyBatch, fields []field) error {
 	return nil
 }
 
-// textReader reads COPY's text format: one line a row, backslash escapes.
+// textReader reads COPY's text format, which has one row on each line and uses backslash escapes.
 type textReader struct {
 	*lineReader
 	// terminator is the last byte of each line. As in PostgreSQL, the first line decides it. It is 0 until then.
@@ -285,7 +289,7 @@ func unescape(b []byte) []byte {
 	return out
 }
 
-// parseDigits reads at most n digits of a base.
+// parseDigits parses up to n leading digits of b in the given base. It returns their value and how many digits there were.
 func parseDigits(b []byte, base, n int) (v byte, used int) {
 	for used < n && used < len(b) {
 		d := 99

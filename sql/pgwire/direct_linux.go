@@ -10,27 +10,27 @@ import (
 	"unsafe"
 )
 
-// directConn reads and writes a socket with raw system calls, of which Go's scheduler is not told. That is safe because the socket is
-// nonblocking. With ordinary calls, each write that wakes the client looks like a blocked call: the scheduler hands the processor to
-// another thread, and its monitor thread polls every 20 µs.
+// directConn reads and writes a socket with raw system calls, which bypass Go's scheduler. That is safe because the socket is nonblocking. It is
+// also faster. With ordinary system calls, each write that wakes the client looks like a blocked call, so the scheduler hands the processor to
+// another thread, and the runtime's monitor thread polls every 20 µs.
 type directConn struct {
 	*net.TCPConn
 	raw         syscall.RawConn
 	read, write transfer
 }
 
-// transfer is one direction of a directConn.
+// transfer holds the arguments and the result of the current system call for one direction of a directConn, either reading or writing.
 type transfer struct {
 	sync.Mutex
 	call   uintptr
 	buffer []byte
 	moved  int
 	errno  syscall.Errno
-	// try is the method value of attempt, stored so that no call allocates it.
+	// try is the method value t.attempt. It is created once, because creating it for each read or write would allocate.
 	try func(fd uintptr) bool
 }
 
-// direct returns the connection to use in place of c.
+// direct wraps a TCP connection in a directConn, which uses raw system calls. It returns any other connection unchanged.
 func direct(c net.Conn) net.Conn {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
@@ -59,7 +59,8 @@ func (t *transfer) attempt(fd uintptr) bool {
 // directBytes bounds one system call, because the garbage collector cannot stop the goroutine during a raw call.
 const directBytes = 256 << 10
 
-// move transfers some of p, which is not empty. The caller holds the mutex.
+// move reads into p or writes from it with one successful system call, and returns the number of bytes. p must not be empty. The function wait is
+// the socket's RawConn.Read or RawConn.Write, which retries until the socket is ready. The caller holds the mutex.
 func (t *transfer) move(wait func(func(uintptr) bool) error, p []byte) (int, error) {
 	t.buffer = p[:min(len(p), directBytes)]
 	err := wait(t.try)

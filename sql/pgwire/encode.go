@@ -12,10 +12,12 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
+// This file encodes the server's messages into conn.out, the connection's output buffer. None of its functions writes to the socket.
+
 // flushAt is the size at which the output buffer is written even if the server is not about to wait for the client.
 const flushAt = 64 << 10
 
-// begin starts a message; end fills in its length.
+// begin starts a message in the output buffer, with a placeholder for its length. The method end fills in that length.
 func (c *conn) begin(tag byte) {
 	c.out = append(c.out, tag, 0, 0, 0, 0)
 	c.start = len(c.out) - 4
@@ -40,7 +42,8 @@ func (c *conn) writeCommandComplete(tag string) {
 
 // writeReadyForQuery writes the pending notices, changed settings and notifications, and then ReadyForQuery.
 func (c *conn) writeReadyForQuery() {
-	if c.termination.unanswered { // ReadyForQuery without an error would acknowledge the request
+	// A request has failed without an ErrorResponse, because the connection is being terminated. The client would take ReadyForQuery for success.
+	if c.termination.unanswered {
 		return
 	}
 	c.writeNotices()
@@ -74,7 +77,8 @@ func (c *conn) writeNotice(n sql.Notice) {
 	c.end()
 }
 
-// writeFields writes pairs of a field's letter and text; empty texts are left out.
+// writeFields writes the fields of an ErrorResponse or NoticeResponse. Its arguments alternate between a field's type (a rune) and its text. Fields
+// with an empty text are left out.
 func (c *conn) writeFields(pairs ...any) {
 	for i := 0; i < len(pairs); i += 2 {
 		if s := pairs[i+1].(string); s != "" {
@@ -105,7 +109,7 @@ func (c *conn) writeError(err error, severity string) {
 	c.end()
 }
 
-// State is the SQLSTATE of an error: its own, or that of its kind.
+// State returns the SQLSTATE of an error: e.State if that is set, and otherwise the default for e.Kind.
 func State(e *errs.Error) codes.Code {
 	if e.State != "" {
 		return e.State

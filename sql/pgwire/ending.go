@@ -17,9 +17,9 @@ import (
 // goroutine stores the reason, and interrupts the connection's read with a deadline. The connection's own goroutine then sends the reason
 // as a FATAL error and exits.
 type termination struct {
-	socket net.Conn // below TLS
-	// unanswered is set when a request has failed and only the final FATAL message will report that. Only the connection's goroutine uses
-	// it.
+	socket net.Conn // the connection below any TLS layer
+	// unanswered is set when a request has failed and no ErrorResponse was sent, because the final FATAL message reports the failure. Only the
+	// connection's goroutine uses it.
 	unanswered bool
 
 	mu  sync.Mutex
@@ -49,7 +49,8 @@ func (e *termination) reason() error {
 // expiredDeadline is a deadline that ends a read at once.
 var expiredDeadline = time.Unix(1, 0)
 
-// terminate ends the connection as soon as it waits for its client. Any goroutine may call it: it is the session's sql.Options.End.
+// terminate makes the connection end with the given reason as soon as it next waits for its client. Any goroutine may call it. The session gets it
+// as the callback sql.Options.End.
 func (c *conn) terminate(reason error) {
 	c.termination.mu.Lock()
 	defer c.termination.mu.Unlock()
@@ -73,8 +74,8 @@ func (c *conn) limitRead(until time.Time) {
 	}
 }
 
-// awaitMessage flushes the responses and waits for the client's next message. It returns an error if the connection must end: it was terminated,
-// or the session's idle timeout has passed. It releases c.idle while it waits.
+// awaitMessage flushes the responses and waits for the client's next message. It returns an error if the connection must end, because it was
+// terminated or the session's idle timeout has passed. While it waits, it releases the lock c.idle, so that notifications can be sent.
 func (c *conn) awaitMessage(ctx context.Context) error {
 	if c.in.Buffered() > 0 {
 		return c.termination.reason()
@@ -85,7 +86,7 @@ func (c *conn) awaitMessage(ctx context.Context) error {
 		defer c.limitRead(time.Time{})
 	}
 	if err := c.flush(); err != nil {
-		return nil // the read that follows ends the connection
+		return nil // The caller's next read fails too, and ends the connection.
 	}
 	c.allowNotifications(ctx)
 	c.poll()

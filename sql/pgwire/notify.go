@@ -7,7 +7,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// idle lets a second goroutine, deliver, send LISTEN notifications while the connection waits for its client. Its lock guards the
+// idle lets a second goroutine, which runs conn.deliver, send LISTEN notifications while the connection waits for its client. Its lock guards the
 // connection's session and output buffer. The connection's goroutine holds the lock except while it waits in awaitMessage.
 type idle struct {
 	sync.Mutex
@@ -17,8 +17,8 @@ type idle struct {
 	delivering    sync.WaitGroup
 }
 
-// allowNotifications unlocks c.idle before a wait for the client, and starts deliver if the session has begun to listen. The caller locks
-// c.idle again after the wait.
+// allowNotifications unlocks c.idle before a wait for the client, so that notifications can be sent meanwhile. After the session's first LISTEN, it
+// also starts the goroutine that sends them. The caller locks c.idle again after the wait.
 func (c *conn) allowNotifications(ctx context.Context) {
 	if !c.idle.started && c.session.Notified() != nil {
 		c.idle.started = true
@@ -42,7 +42,7 @@ func (c *conn) deliver(ctx context.Context, notified <-chan struct{}) {
 		if c.idle.readyForQuery && c.session.Status() == sql.Idle {
 			c.writeNotifications()
 			if c.flush() != nil {
-				_ = c.net.Close() // the reader ends the connection
+				_ = c.net.Close() // Closing the socket fails the pending read, which ends the connection.
 			}
 		}
 		c.idle.Unlock()

@@ -10,8 +10,8 @@ const (
 	// pollFor is how long a connection busy-polls for its client's next message before it sleeps. Sleeping and being woken takes longer
 	// than a SELECT by key.
 	pollFor = 100 * time.Microsecond
-	// pollAfter is how many consecutive responses of the server must have gone to one client before its connection polls. The count starts
-	// again after two consecutive polls without a message.
+	// pollAfter is how many consecutive responses of the whole server must go to one client before its connection begins to busy-poll. The count
+	// restarts after two consecutive polls that find no message.
 	pollAfter = 32
 )
 
@@ -23,7 +23,8 @@ type poller struct {
 	missed bool // the last poll found no message
 }
 
-// poll returns as soon as the client has sent something, or after pollFor. It returns at once if the connection should not poll.
+// poll busy-polls the socket until the client has sent something, for at most pollFor. It returns at once unless this connection has had the
+// server's last pollAfter responses, and the process has several cores.
 func (c *conn) poll() {
 	p := &c.poller
 	if c.server.lastAnswered.Swap(c.watcher) != c.watcher {
@@ -34,7 +35,8 @@ func (c *conn) poll() {
 		return
 	}
 	hit := false
-	_ = c.watcher.conn.Control(func(fd uintptr) { hit = readableWithin(fd, pollFor) }) // the read that follows reports errors
+	// An error is ignored, because the caller's next read reports it.
+	_ = c.watcher.conn.Control(func(fd uintptr) { hit = readableWithin(fd, pollFor) })
 	if !hit && p.missed {
 		p.streak = 0
 	}

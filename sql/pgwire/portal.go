@@ -5,8 +5,8 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// portal is a prepared statement with its arguments, as Bind creates it. It lasts until its transaction ends, or is rolled back to a
-// savepoint from before its first Execute.
+// portal is a prepared statement with its arguments, as Bind creates it. It lasts until its transaction ends, or until the transaction rolls back
+// to a savepoint that was set before the portal's first Execute.
 type portal struct {
 	st      *statement
 	args    []row.Value
@@ -14,7 +14,7 @@ type portal struct {
 	result  sql.Result // nil until Execute
 	batch   []row.Row  // rows that were read from result and are not sent yet
 	done    bool
-	resumed bool // it was suspended before
+	resumed bool // an earlier Execute has stopped at its row limit
 	// savepoints counts the open savepoints that were set before the portal.
 	savepoints int
 }
@@ -32,8 +32,9 @@ func (c *conn) dropPortal(name string, p *portal) {
 	delete(c.portals, name)
 }
 
-// dropEndedPortals drops the portals that a COMMIT or ROLLBACK has ended, and adjusts the others' counts of savepoints. It is called after
-// each statement with its command tag. own is the statement's own portal, which is kept, or nil.
+// dropEndedPortals is called after each statement with its command tag. After COMMIT or ROLLBACK, it drops the portals whose transaction or
+// savepoint has ended. After those commands and RELEASE, it lowers the remaining portals' counts of savepoints. The parameter own is the portal
+// that ran the statement, which is kept, or nil.
 func (c *conn) dropEndedPortals(tag string, own *portal) {
 	if tag != "COMMIT" && tag != "ROLLBACK" && tag != "RELEASE" {
 		return

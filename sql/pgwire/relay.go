@@ -16,14 +16,14 @@ import (
 // terminates TLS, and then copies bytes in both directions. It describes the client in an Origin, so that the second node can authenticate
 // the client as if it had connected directly.
 
-// Origin is what the node to which a client has connected knows about that client.
+// Origin describes a client whose connection one node relays to another. The relaying node supplies it.
 type Origin struct {
 	Address netip.AddrPort
-	// TLS is nil for a client without TLS. It has the client's certificates only if they are verified.
+	// TLS is the state of the client's TLS connection, or nil without TLS. It includes the client's certificates only if they were verified.
 	TLS *tls.ConnectionState
-	// Binding is the hash of the certificate that the client has seen, for SCRAM's channel binding.
+	// Binding is the hash of the server certificate that the client has seen, for SCRAM's channel binding.
 	Binding []byte
-	// Untrusted is set if the first node requires credentials from every client at this address.
+	// Untrusted is set if the relaying node requires credentials from every client at this address.
 	Untrusted bool
 }
 
@@ -43,8 +43,8 @@ func (c *conn) adopt(o Origin) {
 	}
 }
 
-// relay passes a startup or cancel message to another node, and then all bytes in both directions. It never connects a second time, so no
-// statement is repeated. It returns an error when the connection is over.
+// relay forwards the client's startup or cancel message to the node that runs the sessions, and then copies all bytes in both directions. It never
+// reconnects, so no statement is repeated. It always returns an error, once the connection is over.
 func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	o := Origin{TLS: c.tlsState, Binding: c.channelBinding}
 	o.Address, _ = netip.ParseAddrPort(c.net.RemoteAddr().String())
@@ -60,12 +60,12 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	if err != nil {
 		return c.fatal(err)
 	}
-	c.limitRead(time.Time{}) // the other node limits the login
+	c.limitRead(time.Time{}) // The startup timeout is lifted here, because the other node enforces its own.
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
 		head := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(body)+8)), code)
-		_, _ = other.Write(append(head, body...)) // the other direction notices a failure
+		_, _ = other.Write(append(head, body...)) // A write error is ignored, because the copy in the opposite direction fails too.
 		_, _ = c.in.WriteTo(other)
 		// The client has gone, but the other node gets time to finish: the last bytes may be a cancel request, and a pending response may
 		// be the outcome of a commit.
@@ -80,8 +80,8 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	return io.EOF
 }
 
-// relayLogin passes on the other node's messages up to its first ReadyForQuery. Until then the connection may be evicted for a newer
-// connection: see Server.add.
+// relayLogin forwards the other node's messages to the client, up to the first ReadyForQuery, which completes the login. Until then, Server.add may
+// close the connection to make room for a newer one.
 func (c *conn) relayLogin(other net.Conn) error {
 	for {
 		head := make([]byte, 5)

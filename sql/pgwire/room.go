@@ -11,6 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
+// This file enforces Options.MaxConnections, and recognizes the second attempt that libpq makes after a failed login.
+
 // add admits a connection. At the limit, it closes the oldest connection that has no session yet, so that idle sockets cannot lock out an
 // administrator or a cancel request.
 func (s *Server) add(c net.Conn) error {
@@ -24,7 +26,7 @@ func (s *Server) add(c net.Conn) error {
 	return nil
 }
 
-// evict closes the oldest connection without a session. The mutex is held.
+// evict closes the oldest connection that has no session yet, and reports whether there was one. The caller holds s.mu.
 func (s *Server) evict() bool {
 	var oldest net.Conn
 	for c, since := range s.mu.starting {
@@ -38,7 +40,7 @@ func (s *Server) evict() bool {
 	return oldest != nil
 }
 
-// markStarted notes that a connection has its session.
+// markStarted records that a connection has completed its login, so that it is no longer closed to make room for a new connection.
 func (s *Server) markStarted(c net.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,8 +59,8 @@ func (s *Server) drop(c net.Conn) {
 	_ = c.Close()
 }
 
-// With sslmode=prefer, libpq retries a failed login over TLS without TLS. The two attempts should count as one failure. retryWindow is how
-// soon the retry must follow, and maxFailedLogins bounds the failures that are remembered.
+// With sslmode=prefer, libpq retries without TLS when a login over TLS has failed. The two attempts should count as one failed login. retryWindow
+// is how soon the retry must follow, and maxFailedLogins bounds the failures that are remembered for this purpose.
 const (
 	retryWindow     = 5 * time.Second
 	maxFailedLogins = 10_000
@@ -69,8 +71,8 @@ type login struct {
 	name string
 }
 
-// isRetryWithoutTLS reports whether a failed login is libpq's retry without TLS of a login that has just failed over TLS. It remembers each failure
-// over TLS, which excuses one retry.
+// isRetryWithoutTLS is called after each wrong password. It reports whether the login is libpq's unencrypted retry of a login that has just failed
+// over TLS, and so should not count as a second failure. It remembers each failure over TLS, and matches it with at most one retry.
 func (s *Server) isRetryWithoutTLS(v access.Visit, encrypted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

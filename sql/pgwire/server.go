@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// Options are a Server's parts.
+// Options configure a Server.
 type Options struct {
 	Database sql.Database
 	// MaxConnections bounds open connections, with or without a session. The default is 2000. It should exceed the Database's limit on
@@ -42,7 +42,8 @@ type Options struct {
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
-	// lastAnswered identifies, by its watcher, the connection that was answered last. A connection busy-polls only while it is answered alone.
+	// lastAnswered identifies the connection that got the server's latest response, by the pointer to its disconnectWatcher. A connection
+	// busy-polls its socket only while no other connection gets responses.
 	lastAnswered atomic.Pointer[disconnectWatcher]
 	mu           struct {
 		sync.Mutex
@@ -77,6 +78,7 @@ const acceptPause = 50 * time.Millisecond
 // Serve accepts connections until ctx ends, and returns when all of them have ended. At shutdown each client first gets the outcome of its
 // commit in progress, if that is known within Options.ShutdownGrace, and then error 57P01, or the cause of ctx if that has a SQLSTATE.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
+	// The listener is closed when ctx ends, which interrupts Accept. The deferred call unregisters that callback.
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	defer func() {
 		late := time.AfterFunc(s.o.ShutdownGrace, s.closeAll)
@@ -110,6 +112,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	}
 }
 
+// serve runs one connection from its startup message to its end. A panic ends only this connection.
 func (s *Server) serve(ctx context.Context, c net.Conn) {
 	defer func() {
 		if p := recover(); p != nil && s.o.Report != nil {
@@ -124,12 +127,14 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	// Statements run under a separate context, so that at shutdown the reason is recorded before the running statement is canceled.
 	working, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
+	// At shutdown, the callback terminates the connection and cancels its statement. The deferred call unregisters the callback.
 	defer context.AfterFunc(ctx, func() {
 		cn.terminate(shutdownReason(ctx))
 		cancel(shutdownReason(ctx))
 	})()
 	if relayed, ok := c.(Relayed); ok {
 		cn.adopt(relayed.Origin())
+		// The running statement is canceled when the relaying node reports that the client has disconnected.
 		defer context.AfterFunc(relayed.Gone(), func() { cancel(nil) })()
 	}
 	if err := cn.startup(working); err != nil {
@@ -139,6 +144,7 @@ func (s *Server) serve(ctx context.Context, c net.Conn) {
 	cn.run(working)
 }
 
+// refuse sends a FATAL error to a connection that was not admitted, and closes it.
 func refuse(c net.Conn, err error) {
 	cn := &conn{net: c}
 	cn.writeError(err, "FATAL")

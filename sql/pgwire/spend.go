@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// This file applies the rate limits of the client's role and address (access.Gate) to statements. A client over its limit is refused only
-// if that is harmless, and otherwise delayed, at a point where its transaction holds no lock.
+// This file applies the rate limits of the client's role and address (access.Gate) to statements. A client over its limit is refused only if its
+// statements merely read, outside a transaction. Otherwise it is delayed, at a point where its transaction holds no lock.
 
 const (
 	// delayNoticeThreshold is the delay above which the client gets a NOTICE about it.
@@ -28,14 +28,15 @@ type rateState struct {
 	counted bool // a statement of the transaction has been counted against the limits
 }
 
-// applyRateLimit counts the statement rest[0] against the rate limits of the client's role and address. rest has the remaining statements of its
-// message. If the client is over a limit:
+// applyRateLimit counts the statement rest[0] against the rate limits of the client's role and address. The other elements of rest are the
+// statements that follow it in the same message. If the client is over a limit:
 //
-//   - Transaction control and resets pass.
-//   - A message that only reads, outside a transaction, is refused: leaving it out changes nothing.
+//   - Transaction control statements, and statements that reset the session, run at once.
+//   - A message that only reads, outside a transaction, is refused, because skipping it changes no data.
 //   - Any other transaction waits before its first statement, while it holds no lock. Its further statements are counted, but never wait.
 //
-// more is set if further statements, which have not arrived yet, may follow in the same batch. Errors: access.Limited, 57014.
+// The parameter more is true if further statements, which have not arrived yet, may follow before the next Sync. Errors: access.Limited, 57014
+// (query_canceled).
 func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statement) error {
 	gate := c.server.o.Gate
 	if gate == nil {
@@ -76,7 +77,7 @@ func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statem
 	})
 }
 
-// syncFollows reports whether the client's next message has arrived and ends the batch.
+// syncFollows reports whether the client's next message is already in the read buffer, and is a Sync.
 func (c *conn) syncFollows() bool {
 	next, _ := c.in.Peek(min(1, c.in.Buffered()))
 	return len(next) == 1 && next[0] == 'S'

@@ -13,6 +13,9 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
+// This file handles the start of a connection (PostgreSQL 55.2.1): the negotiation of TLS, cancel requests, and the StartupMessage, after which the
+// client is authenticated and gets a session.
+
 // Codes of the first message (PostgreSQL 55.7).
 const (
 	protocol30 = 3 << 16
@@ -63,7 +66,7 @@ func (c *conn) startup(ctx context.Context) error {
 	return c.fatal(errs.SQL(codes.ProtocolViolation, "too many encryption requests"))
 }
 
-// readStartup reads one untagged message.
+// readStartup reads a message of the startup phase. Such a message has a length and a request code, but no type byte.
 func (c *conn) readStartup() (code uint32, body []byte, err error) {
 	var head [8]byte
 	if _, err := io.ReadFull(c.in, head[:]); err != nil {
@@ -85,7 +88,7 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 		return c.fatal(errs.SQL(codes.ProtocolViolation, "invalid startup packet layout: expected terminator as last byte"))
 	}
 	if code != protocol30 || len(unknown) > 0 {
-		c.begin('v') // NegotiateProtocolVersion: 3.0, and no protocol options
+		c.begin('v') // NegotiateProtocolVersion tells the client that the server supports only version 3.0, and none of its protocol options.
 		c.int32(protocol30)
 		c.int32(int32(len(unknown)))
 		for _, name := range unknown {
@@ -100,7 +103,8 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 	if params["database"] == "" {
 		params["database"] = user
 		if user == "root" || user == "postgres" {
-			params["database"] = "" // Use the default database, because psql without arguments names none but the user's.
+			// For these users, a missing database name selects the default database instead of a database named after the user.
+			params["database"] = ""
 		}
 	}
 	role, err := c.authenticate(ctx, user)
@@ -135,7 +139,8 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 	return nil
 }
 
-// parseParameters reads name and value pairs; names that begin with _pq_. are protocol options, of which none is known.
+// parseParameters reads the names and values in a StartupMessage. A name that begins with "_pq_." is a protocol option. The server supports none,
+// and returns their names in the result unknown.
 func parseParameters(body []byte) (params map[string]string, unknown []string, ok bool) {
 	params = map[string]string{}
 	next := func() (string, bool) {
@@ -167,8 +172,8 @@ func parseParameters(body []byte) (params map[string]string, unknown []string, o
 	}
 }
 
-// parseOptions adds the settings of the startup parameter "options" to params. They have the form -c name=value or --name=value. A setting
-// that params has already takes precedence. Errors: 42601.
+// parseOptions adds the settings in the startup parameter "options" to params. They have the form -c name=value or --name=value. A setting that is
+// already in params takes precedence. Errors: 42601 (syntax_error).
 func parseOptions(options string, params map[string]string) error {
 	given := map[string]bool{}
 	for name := range params {

@@ -16,14 +16,17 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+// This file switches a connection to TLS, either after an SSLRequest (encrypt) or at once (encryptDirectly). The handshake also yields two inputs
+// of authentication: the hash of the server's certificate for SCRAM's channel binding, and the name in the client's certificate.
+
 const (
 	// handshakeRecord is the first byte of a TLS connection. No startup message begins with it, because its length would be far too large.
 	handshakeRecord = 0x16
-	// alpn names the protocol in a TLS handshake.
+	// alpn is PostgreSQL's protocol name in the ALPN extension of a TLS handshake.
 	alpn = "postgresql"
 )
 
-// bufferedConn is a connection whose first bytes have already been read. in returns those bytes again, followed by the rest.
+// bufferedConn is a connection whose first bytes have already been read. Read returns those bytes again, followed by the rest, from the reader in.
 type bufferedConn struct {
 	net.Conn
 	in io.Reader
@@ -64,8 +67,8 @@ func (c *conn) encrypt(ctx context.Context) error {
 }
 
 func (c *conn) handshake(ctx context.Context, below net.Conn) error {
-	// The certificate files may be reloaded at any time, so served captures the configuration that this handshake uses. Session resumption
-	// is disabled, because a resumed session would keep the certificate of its first handshake.
+	// The certificate files may be reloaded at any time, so the variable served captures the configuration that this handshake really uses. Session
+	// resumption is disabled, because a resumed session would keep the certificate of its first handshake.
 	served := c.server.o.TLS
 	config := served.Clone()
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -89,7 +92,7 @@ func (c *conn) handshake(ctx context.Context, below net.Conn) error {
 	c.channelBinding = serverEndPointHash(served)
 	c.tlsState = new(encrypted.ConnectionState())
 	if c.certificateName = verifiedCommonName(served.ClientCAs, c.tlsState.PeerCertificates); c.certificateName == "" {
-		c.tlsState.PeerCertificates = nil // pg_stat_ssl shows only what is verified
+		c.tlsState.PeerCertificates = nil // An unverified certificate is discarded, so that pg_stat_ssl does not show it.
 	}
 	return nil
 }
@@ -104,7 +107,7 @@ func serverEndPointHash(served *tls.Config) []byte {
 	if err != nil {
 		return nil
 	}
-	hash := crypto.SHA256 // in place of MD5 and SHA-1 too
+	hash := crypto.SHA256 // RFC 5929 also prescribes SHA-256 for certificates that are signed with MD5 or SHA-1.
 	switch cert.SignatureAlgorithm {
 	case x509.SHA384WithRSA, x509.SHA384WithRSAPSS, x509.ECDSAWithSHA384:
 		hash = crypto.SHA384

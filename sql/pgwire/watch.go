@@ -18,12 +18,12 @@ type disconnectWatcher struct {
 	cancel      context.CancelFunc
 	timer       *time.Timer
 	busy, armed atomic.Bool
-	// messages counts the messages that have begun, and lastChecked is that count at the last check. If they are equal, one message has run for
-	// a whole interval.
+	// messages counts the client's messages whose handling has begun, and lastChecked is that count at the previous check. If the two are equal,
+	// the same message has been running for a whole disconnectCheckInterval.
 	messages, lastChecked atomic.Uint64
 }
 
-// newDisconnectWatcher watches c; cancel is called when it is found closed.
+// newDisconnectWatcher returns a watcher that calls cancel if the client closes c while one of its messages is being handled.
 func newDisconnectWatcher(c net.Conn, cancel context.CancelFunc) *disconnectWatcher {
 	w := &disconnectWatcher{cancel: cancel}
 	if s, ok := c.(syscall.Conn); ok {
@@ -34,11 +34,11 @@ func newDisconnectWatcher(c net.Conn, cancel context.CancelFunc) *disconnectWatc
 	return w
 }
 
-// begin marks the start of the work on a message, and end marks its end.
+// begin records that the handling of a client's message has started, and ensures that a check is scheduled. The method end records that it is over.
 func (w *disconnectWatcher) begin() {
 	w.messages.Add(1)
 	w.busy.Store(true)
-	if w.conn != nil && !w.armed.Load() { // the timer is set once a period, not for each message
+	if w.conn != nil && !w.armed.Load() { // The timer is set at most once in each disconnectCheckInterval, instead of once for each message.
 		w.armed.Store(true)
 		w.timer.Reset(disconnectCheckInterval)
 	}
@@ -52,7 +52,7 @@ func (w *disconnectWatcher) check() {
 	if !w.busy.Load() {
 		return
 	}
-	if n := w.messages.Load(); w.lastChecked.Swap(n) != n { // the message is younger than a period
+	if n := w.messages.Load(); w.lastChecked.Swap(n) != n { // The running message began after the previous check, so the socket is not checked yet.
 		w.timer.Reset(disconnectCheckInterval)
 		return
 	}

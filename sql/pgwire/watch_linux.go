@@ -13,7 +13,7 @@ func hungUp(fd uintptr) bool {
 	return err == nil && n > 0
 }
 
-// readableWithin polls a socket without sleeping.
+// readableWithin busy-polls a socket, and reports whether it becomes readable within d.
 func readableWithin(fd uintptr, d time.Duration) bool {
 	p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 	for began := time.Now(); time.Since(began) < d; {

@@ -7,5 +7,5 @@ import "time"
 // hungUp cannot detect a disconnect on this system, so the statement runs to its end.
 func hungUp(uintptr) bool { return false }
 
-// readableWithin does not poll here.
+// readableWithin returns false at once, because busy polling is implemented only on Linux.
 func readableWithin(uintptr, time.Duration) bool { return false }
