@@ -14,16 +14,20 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A Kafka client can produce records into a table's topic, and each record is an upsert or a delete. The log passes such a batch to an
-// admission hook, which this file implements. The hook decodes the batch outside the sequencer's mutex, and then submits it under the mutex,
-// so it has a definite place among SQL's commits. It takes no row locks. Instead, an open transaction that has locked one of its rows fails
-// with 40001 (Tx.abortForProduced). A holder of FOR KEY SHARE is spared if the record is an upsert and no foreign key refers to a unique index of
-// the table. A changed row is pending from then until the applier has written it to the heap, which stores the tables' rows.
+// A Kafka client can produce records into a table's topic, and each record is an upsert or a delete. Before the log appends such a batch, it
+// calls an admission hook, which this file implements. The hook decodes the batch outside the sequencer's mutex and then submits it under
+// the mutex, so the batch has a definite place among the SQL commits. The sequencer keeps the changed rows in memory until the applier has
+// written them to the heap, which stores the tables' rows.
+//
+// The hook takes no row locks. Instead, an open transaction that has locked one of the batch's rows fails with 40001 (Tx.abortForProduced).
+// A holder of FOR KEY SHARE is spared if the record is an upsert and no foreign key refers to a unique index of the table.
 
-// Admit returns the admission hook of a table's topic. With on_fault = 'refuse', a record that does not decode fails the batch
-// (log.RecordError) instead of going to t__rejected. A batch of a Kafka transaction takes its place among SQL's commits only when that
-// transaction commits (AdmitTxn), but its invalid records are refused here. An append to several topics passes several hooks, and the first
-// of them orders all its batches.
+// Admit returns the hook that the log calls before it appends produced records to the topic of the table that rel returns. The hook orders
+// the records among the SQL commits. If an append spans several topics, the hook that is called first orders all its batches.
+//
+// A record that does not decode normally goes to the relation TABLE__rejected. With the option on_fault = 'refuse', it fails the whole batch
+// (log.RecordError). A batch of a Kafka transaction is checked for such records here, but is ordered only when that transaction commits
+// (AdmitTxn).
 func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		if _, ordered := a.Attachment.(admittedMarker); ordered {
@@ -34,7 +38,8 @@ func (s *Sequencer) Admit(rel func() *catalog.Relation) log.AdmissionHook {
 	}
 }
 
-// admittedMarker is the log.Append.Attachment that tells the hooks of an append's other topics that the first hook has handled it.
+// admittedMarker is attached to an append (log.Append.Attachment) by the first admission hook that handles it. An append to several topics
+// passes the hook of each topic, and the later hooks let a marked append through unchanged.
 type admittedMarker struct{}
 
 // admission is the state of one produced append while the hook decodes and orders it.
@@ -45,26 +50,27 @@ type admission struct {
 	// applied is the Position that the applier had reached when resolve looked up the relations. The catalog had every definition up to it.
 	applied log.Position
 	batches []relationBatch
-	// relations are those whose rows the append changes.
+	// relations are the tables and streams whose rows the append changes.
 	relations []*catalog.Relation
-	// codecs caches the codec of each keyed stream, because an append may have a separate batch for each event.
-	// decodedBytes is the total size of the events decoded so far, so that one memory limit covers all those batches.
+	// codecs caches the record decoder of each keyed stream, because an append may have a separate batch for each event. decodedBytes is the
+	// total size of the events decoded so far, so that one memory limit covers all batches of the append.
 	codecs       map[*catalog.Relation]*ingest.Codec
 	decodedBytes limit.Bytes
 }
 
 // relationBatch is one batch of the append that belongs to a table or stream.
 type relationBatch struct {
-	index int // its index in the append
+	index int // the index of the batch in log.Append.Batches
 	rel   *catalog.Relation
-	// rows is nil for a batch that need not be decoded. rowsAreFinal says that the applier can use these rows instead of decoding the batch again.
+	// rows has the decoded records, or is nil if the batch need not be decoded. rowsAreFinal says that the rows would decode the same after
+	// the append, so the applier can use them instead of decoding the batch again.
 	rows         *ingest.Decoded
 	rowsAreFinal bool
 	events       []ingest.Event
 }
 
-// resolve looks up the current definitions of the append's topics, and returns the relations whose rows it changes. hooked is the relation
-// whose hook was called, or nil once an ALTER TABLE that copies its rows has replaced it.
+// resolve looks up the current definitions of the append's topics, and returns the relations whose rows the append changes. hooked is the
+// relation whose admission hook the log has called. It is nil if an ALTER TABLE has since replaced that relation with a rewritten copy.
 func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 	s := in.seq
 	s.mu.Lock()
@@ -89,7 +95,8 @@ func (in *admission) resolve(hooked *catalog.Relation) []*catalog.Relation {
 	return in.relations
 }
 
-// admit decodes the batches and submits them.
+// admit decodes the batches of the produced append and submits the append to the log. It first waits if too many produced rows are still
+// unapplied.
 func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 	in.codecs, in.decodedBytes = nil, 0
 	in.seq.awaitBacklog(ctx, in.relations)
@@ -111,16 +118,19 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 
 func isTable(r *catalog.Relation) bool { return r.Kind == catalog.Table }
 
-// decode decodes a batch if it changes rows of a table now, or if an invalid record must fail the append.
+// decode decodes the records of a batch into p.rows if they are needed before the append. They are needed if the batch changes rows of a
+// table at once (outside a Kafka transaction), or if an invalid record must fail the append.
 func (in *admission) decode(p *relationBatch) error {
 	r, b := p.rel, &in.request.Batches[p.index]
 	kind, refuses := errs.Constraint, r.Options["on_fault"] == "refuse"
 	if r.Events != nil {
-		kind, refuses = errs.Invalid, true // a client retries a conflict, so an invalid record must not look like one
+		// A client of a keyed stream retries after a conflict, so the error of an invalid record must not look like a conflict.
+		kind, refuses = errs.Invalid, true
 	}
 	refuse := func(cause error) error { return errs.New(kind, "%q refuses the record: %w", r.Name, cause) }
 	switch transactional := isTransactional(in.request); {
-	case transactional && r.Events != nil: // an abort would leave a gap in the revisions
+	// A keyed stream numbers the events of each key consecutively, and an aborted Kafka transaction would leave a gap in those numbers.
+	case transactional && r.Events != nil:
 		return refuse(&log.RecordError{Message: "a keyed stream does not support Kafka transactions"})
 	case !refuses && (transactional || r.Kind != catalog.Table):
 		return nil
@@ -171,8 +181,9 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 	if !s.mayAdmit(in.relations...) {
 		return nil, errAdmitAgain
 	}
-	// Attaching the decoded rows saves the applier from decoding them again. That is done only for an append with a single batch, which is
-	// what Kafka clients send, and only if no newer definition may have changed the table or its types.
+	// Attaching the decoded rows to the append saves the applier from decoding them again. That is done only for an append with a single
+	// batch, which is what Kafka clients send. The catalog must also be unchanged since the batch was decoded, and the rows must fit in
+	// memory.
 	a.Attachment = nil
 	if len(a.Batches) > 1 {
 		a.Attachment = admittedMarker{}
@@ -201,8 +212,8 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 func (s *Sequencer) noteProducedAppend(r *catalog.Relation, t *log.Ticket) {
 	for _, h := range s.mu.locks.holders(Resource{ID: r.ID}) {
 		if h.modes&blockProducers.set() != 0 {
-			// This transaction needs the relation to stay unchanged, so it is aborted. The records could not be held back, because an
-			// external Kafka cluster has acknowledged them already.
+			// The holder of this lock needs the relation to stay unchanged, so it is aborted. Normally the records would have waited for it,
+			// but an external Kafka cluster has already acknowledged them.
 			h.tx.abortForProduced(r)
 		}
 	}
@@ -219,17 +230,19 @@ func isTransactional(a log.Append) bool {
 	return false
 }
 
-// noteProducedRows keeps the changes of a produced batch in memory until they are applied, if there is room (backlog.go), and aborts the
-// transactions whose locks they violate. The caller holds mu.
+// noteProducedRows records the row changes of a batch that a client has produced into table r. It keeps them in memory until they are
+// applied, if there is room (backlog.go), and aborts the transactions that hold conflicting locks. The caller holds mu.
 func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
 	changes := decoded.Changes
-	// note keeps a changed row in memory or, if there is no room, only marks its table or index as having unapplied changes.
+	// The function note keeps a changed row in memory. If there is no room, it only marks the row's table or index as having unapplied
+	// changes.
 	keeps, note := s.cachesProduced(), s.setUncached
 	if keeps {
 		note = s.setPending
 		s.mu.backlog.add(t, decoded.Bytes)
 	}
 	s.noteProducedAppend(r, t)
+	// Later commits must wait until this batch is applied, because the applier alone knows the exact effects of the batch.
 	defer s.setBarrier(t.Position)
 	s.mu.producedAt = t.Position
 	if s.canDeferIndexing(r, changes) {
@@ -241,7 +254,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 		return
 	}
 	isReferenced := false      // A foreign key refers to r.
-	isIndexReferenced := false // It refers to a unique index, whose value an upsert may change.
+	isIndexReferenced := false // A foreign key refers to a unique index of r, whose value an upsert may change.
 	for _, fk := range rows.Referring(s.o.Catalog.Current(), r) {
 		isReferenced = true
 		isIndexReferenced = isIndexReferenced || fk.Index != 0
@@ -249,7 +262,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 	cascades := false
 	for i := range changes {
 		c := &changes[i]
-		// Only the applier knows the outcome of a record that a constraint may reject.
+		// The applier rejects a record that violates a constraint, so the row's new value is then unknown until the record is applied.
 		valueUnknown := isReferenced
 		if c.Row != nil {
 			valueUnknown = r.Constrained() || isIndexReferenced
@@ -261,7 +274,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 		cascades = cascades || deletesParent || isIndexReferenced
 		if c.Generated {
 			s.mu.history.addUntracked(r.ID, t.Position)
-			continue // its key is known only when it is applied, so no transaction can have locked it
+			continue // The key is generated when the record is applied, so no transaction can have locked it.
 		}
 		res := Resource{r.ID, string(c.Key)}
 		for _, h := range s.mu.locks.holders(res) {
@@ -296,9 +309,9 @@ func (s *Sequencer) notePossibleCascade(r *catalog.Relation, at log.Position) {
 	}
 }
 
-// abortConflicting aborts the transactions that the produced row c invalidates, because it is ordered before their commits: those that have
-// locked one of its unique values for another row, and those that remove a row to which it refers. It passes the unique values to note.
-// The caller holds mu.
+// abortConflicting aborts the transactions whose constraint checks the produced row c invalidates, because c is ordered before their
+// commits. These are the transactions that have locked one of c's unique values, and those that remove a row to which c refers. It also
+// calls note for each unique value of c, to record the value as an unapplied change. The caller holds mu.
 func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange, t *log.Ticket, note func(*pendingRow)) {
 	for x, entry := range rows.Unique(r, c.Row) {
 		res := Resource{x.ID, string(entry)}
@@ -321,5 +334,6 @@ func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange
 	}
 }
 
-// minBatchMemory is the memory that the rows of one produced batch may always take: 10,000 records, librdkafka's default, for the widest table.
+// minBatchMemory is the lowest memory limit for decoding one produced batch. It is enough for 10,000 records, librdkafka's default batch
+// size, of the widest possible table.
 const minBatchMemory = 768 * limit.MiB

@@ -19,14 +19,19 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file admits produced records of keyed streams. A keyed stream numbers the events of each key with consecutive revisions, and does
-// not store an event a second time if its key already has one with the same id. (If the content differs, the event becomes a rejected
-// record or fails the append. An id of another key is a conflict.) The hook locks the keys, assigns the revisions as SQL does (events.go),
-// and writes them into the records before it submits the append.
+// This file handles records that clients produce into keyed streams. A keyed stream numbers the events of each key consecutively, and that
+// number is the event's revision. Before the append is submitted, its keys are locked, and the revisions are assigned as for SQL (events.go)
+// and written into the records.
+//
+// An event may have an id, which makes retries safe. An event whose key already has an event with the same id is a duplicate, and is not
+// stored again. If its content differs from the stored event's, it also becomes a rejected record or fails the append. An id that is stored
+// under another key is a conflict. An event may also state conditions: the revision that it must get, or that no event with certain tags has
+// arrived after a position (boundaries.go).
 
-// admitEvents admits an append with events of keyed streams. Unlike the records of tables, events wait for locks, in a transaction of their
-// own, because an open SQL transaction has already told its client the revisions that it has taken. In a deadlock the append starts over,
-// since its client has not been told anything yet.
+// admitEvents assigns revisions (sequence numbers within a key) to the produced events of keyed streams, and submits their append. Produced
+// rows of tables abort the holders of conflicting locks, but events wait for those locks, in a transaction of their own. The reason is that
+// an open SQL transaction has already told its client which revisions it has taken. In a deadlock the append starts over, since its client
+// has not been told anything yet.
 func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	tx := in.seq.Begin(ReadCommitted)
 	defer tx.Rollback()
@@ -35,7 +40,8 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	if err == errYield {
 		return nil, errAdmitAgain
 	}
-	if err == errAdmitAgain { // The next attempt must find any new definition in the catalog.
+	// The catalog may have changed. The next attempt must decode by the new definitions, so wait until they are applied.
+	if err == errAdmitAgain {
 		return nil, cmp.Or(in.seq.AwaitRelation(ctx, wholeCatalog), err)
 	}
 	e, ok := errors.AsType[*errs.Error](err)
@@ -53,8 +59,9 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	return nil, err
 }
 
-// appendEvents locks the keys of the events in tx, writes their revisions into the batches, and submits the append. A caller that has attached
-// ingest.Receipts to the append has sent its events as one command, and gets the outcome of each event in that map.
+// appendEvents locks the keys of the events in tx, writes the events' revisions into the batches, and submits the append. A client may
+// attach an ingest.Receipts map to the append. Its events then count as one atomic request (a command), and the map receives the outcome of
+// each event.
 func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, error) {
 	if err := in.lockKeys(ctx, tx); err != nil {
 		return nil, err
@@ -84,8 +91,10 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	if wanted, ok := a.Attachment.(ingest.Receipts); ok {
 		maps.Copy(wanted, stored)
 	}
+	// The append may also have records for topics that are not keyed streams. If all its events are duplicates, the append is a retry. The
+	// other records have no ids by which to deduplicate them, so the append is refused rather than storing them twice.
 	others := len(in.batches) < len(a.Batches) || slices.ContainsFunc(in.batches, func(p relationBatch) bool { return p.rel.Events == nil })
-	if len(added.Changes) == 0 && others { // a retry would repeat the records that have no id
+	if len(added.Changes) == 0 && others {
 		e := errs.New(errs.Exists, "the events are stored already, so the other records were not appended again")
 		e.State = codes.UniqueViolation
 		return nil, cmp.Or(tx.AwaitSeen(ctx), error(e))
@@ -93,7 +102,8 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	a.After = slices.Concat(a.After, tx.dependencies)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The events are decoded again after a new definition, because the applier must accept every event that has a revision.
+	// If the catalog has changed since the events were decoded, they are decoded again. The applier must not reject an event that already
+	// has its revision.
 	if defining := s.mu.lastDefinition; defining != nil && in.applied.Less(defining.Position) && log.Failed(defining) == nil {
 		return nil, errAdmitAgain
 	}
@@ -108,12 +118,14 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 		s.mu.history.add(Resource{c.Relation.ID, string(c.Key)}, c.Encoded, t.Position)
 	}
 	tx.setEntriesPending(&added, t)
-	s.mu.lastEarlyAck = t.Position // readers of the heap wait for acknowledged events
+	// The events are acknowledged before they are applied, so queries must first wait for the applier.
+	s.mu.lastEarlyAck = t.Position
 	s.heapIsBehind.Store(true)
 	return t, nil
 }
 
-// lockKeys locks the streams and the keys of all events in one order, so that producers do not deadlock with each other.
+// lockKeys locks the streams that the append writes, and then the keys of all its events. It locks the keys in sorted order, so that
+// producers do not deadlock with each other.
 func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 	s := in.seq
 	_, isOneCommand := in.request.Attachment.(ingest.Receipts)
@@ -128,7 +140,8 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 		for _, e := range p.events {
 			key := Resource{p.rel.Events.Heads, string(rows.HeadEntry(p.rel, e.Row))}
 			partition := in.request.Batches[p.index].Partition
-			if other, seen := partitionOf[key]; seen && other != partition && isOneCommand { // Kafka consumers would get them in any order
+			// Kafka orders records only within a partition, so consumers could get the events of this key out of order.
+			if other, seen := partitionOf[key]; seen && other != partition && isOneCommand {
 				return errs.New(errs.Invalid, "the append puts the events of one key of %q into several partitions", p.rel.Name).
 					WithHint("Give the events of a key the same partition, or none.")
 			}
@@ -141,24 +154,30 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 			return err
 		}
 	}
-	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+maxEarlyAckLag { // bounds the entries that wait in memory for the applier
+	// Wait if the applier is far behind. That bounds the index entries of unapplied events, which are kept in memory.
+	if end := s.o.Log.End(); end.Sequence > in.applied.Sequence+maxEarlyAckLag {
 		return s.o.WaitApplied(ctx, end)
 	}
 	return nil
 }
 
-// assignRevisions gives the events of a batch their revisions, and adds those that are not duplicates to added. isOneCommand says that the
-// client has sent the events as one command, which fails if it states a condition and is only partly a duplicate. Otherwise they come from
-// a Kafka producer, whose batch may hold independent commands and does not show where one ends. A condition (no newer event with some tags)
-// then also counts the earlier events of the batch. Such a batch counts as partly a duplicate only if a new event without a condition may
-// rely on the condition of a duplicate.
+// assignRevisions gives each event of a batch its revision, and checks the event's conditions. It appends the new events to added, and skips
+// the duplicates, whose ids are already stored.
+//
+// The conditions of a duplicate are not checked again, so they cannot protect a new event of the same client request. A request that states
+// a condition therefore fails if it has both duplicates and new events (command.go). isOneCommand says that the whole append is one request.
+//
+// Otherwise the batch comes from a Kafka producer, and may hold several independent requests with no mark between them. A condition on tags
+// is then also checked against the earlier events of the batch, which may belong to other requests.
 func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
 	table, earlier := p.rel.AsTable(), map[string][][]byte{}
 	for i := range p.events {
 		e := &p.events[i]
 		conditional := !e.Row[table.Events.Revision].IsNull() || len(e.Boundaries) > 0
 		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.ProducerTimeout)
-		// In a Kafka batch only a conditional duplicate counts, and a new event without a condition, which may rely on it.
+		// In a Kafka batch, only two kinds of events can make up an unsafe request: a duplicate that has a condition, and a new event that
+		// has none and so may rely on the duplicate's. These are the cases in which conditional equals e.Duplicate. A new event with its own
+		// condition is checked by itself, and nothing relies on a duplicate without a condition.
 		countsForCommand := isOneCommand || conditional == e.Duplicate
 		if err == nil && countsForCommand {
 			err = tx.noteEvent(ctx, table, e.Row, e.Receipt, conditional)
@@ -168,7 +187,7 @@ func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand
 		}
 		receipts = append(receipts, e.Receipt)
 		if e.Duplicate {
-			continue // its conditions held the first time
+			continue // The conditions of a duplicate were checked when the event was first stored.
 		}
 		for _, b := range e.Boundaries {
 			err := tx.addBoundary(ctx, p.rel, b)
@@ -196,15 +215,17 @@ func asRecordError(index int, err error) error {
 	if !ok || e.State == "" {
 		return err
 	}
-	record := &log.RecordError{Index: index, Message: fmt.Sprintf("%v (SQLSTATE %s)", e, e.State)} // Kafka's protocol has no field for the code
+	// Kafka's protocol has no field for an SQLSTATE, so it goes into the message.
+	record := &log.RecordError{Index: index, Message: fmt.Sprintf("%v (SQLSTATE %s)", e, e.State)}
 	refused := errs.New(e.Kind, "%w", errors.Join(record, e.Err))
 	refused.Message, refused.State, refused.Hint = e.Error(), e.State, e.Hint
 	return refused
 }
 
-// answerProducerRetry handles a batch that has failed with a conflict. A retry of an idempotent producer conflicts with its own first copy, and must get
-// the log's answer instead. It returns that answer if the batch is a duplicate or out of order, and otherwise nil. It submits the batch
-// with an expectation that never holds: the log checks producer sequences first, and writes nothing.
+// answerProducerRetry handles a batch whose events have failed with a conflict. When an idempotent Kafka producer resends a batch, the
+// events conflict with their own first copy, but the producer must get the usual answer to a duplicate sequence number. So the batch is
+// submitted with an expected offset that never matches: the log checks the producer's sequence number first, and writes nothing. The result
+// is the log's answer for a duplicate or out-of-order batch, and nil for any other batch.
 func (in *admission) answerProducerRetry() (*log.Ticket, error) {
 	a := in.request
 	if b, err := record.ParseHeader(a.Batches[0].Batch); err != nil || b.ProducerID < 0 {

@@ -12,12 +12,13 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// The records of a Kafka transaction are ordered among SQL's commits all at once, when it commits. Its changes of tables then stay in
-// memory until they are applied, like those of any produced batch (admit.go). If they do not fit in memory, the transaction counts as a
-// change of every row instead: the open SQL transactions that write those tables fail with 40001, and the tables stay locked in EXCLUSIVE
-// mode until it is applied.
+// The records of a Kafka transaction are ordered among the SQL commits all at once, when that transaction commits. Its changes of tables
+// then stay in memory until they are applied, like those of any produced batch (admit.go). If they do not fit in memory, the Kafka
+// transaction counts as a change of every row of its tables. The open SQL transactions that write those tables then fail with 40001, and the
+// tables stay locked in EXCLUSIVE mode until the Kafka transaction is applied.
 
-// AdmitTxn returns the hook for the commits of Kafka transactions with records of tables.
+// AdmitTxn returns the hook that the log calls before a Kafka transaction with records of tables commits. The hook orders that commit among
+// the SQL commits. The function table returns the relation of a topic, or nil.
 func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnHook {
 	return func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 		var relations []*catalog.Relation
@@ -34,7 +35,8 @@ func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnH
 	}
 }
 
-// admitTxn decodes the batches of tables by the given definitions, and submits the end of their transaction.
+// admitTxn decodes the batches that a Kafka transaction has written to the tables among relations, and then submits the transaction's
+// commit.
 func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	s.awaitBacklog(ctx, relations)
 	changes, fits, err := s.decodeTxn(relations, batches)
@@ -47,7 +49,8 @@ func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation,
 	return s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) { s.noteProducedRows(r, changes[r], t) })
 }
 
-// decodeTxn returns the changes of the tables among relations, unless they take more than Options.Spill.
+// decodeTxn decodes the batches of a Kafka transaction into the row changes of each table among relations. fits is false if the changes are
+// too large to keep in memory, which Options.Spill limits.
 func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation]*ingest.Decoded, fits bool, _ error) {
 	changes = map[*catalog.Relation]*ingest.Decoded{}
 	room := s.o.Spill
@@ -65,6 +68,7 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 			if b.Partition.Topic != r.Topic {
 				continue
 			}
+			// The log leaves out the bytes of a transaction that does not fit in memory.
 			if b.Batch == nil {
 				return nil, false, nil
 			}
@@ -83,7 +87,8 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 	return changes, room >= 0, nil
 }
 
-// orderTxn submits the end of a transaction, and calls wrote under mu for each table among relations.
+// orderTxn submits the commit of a Kafka transaction to the log. While it still holds mu, it calls the function wrote for each table among
+// relations, so that the caller can record the table's changes.
 func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error), wrote func(*catalog.Relation, *log.Ticket)) (*log.Ticket, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +115,8 @@ func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.
 func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	owner := s.Begin(ReadCommitted)
 	t, err := s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) {
-		// A record may break a foreign key that a writer of another table has checked already.
+		// The unknown records may break a foreign key that a writer of another table has already checked, so all tables that foreign keys
+		// connect to r are locked.
 		for _, table := range rows.Connected(s.o.Catalog.Current(), r) {
 			owner.forceExclusiveLock(table.ID, r)
 		}
@@ -122,7 +128,9 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 		owner.Rollback()
 		return nil, err
 	}
-	go func() { // The log completes every ticket, and WaitApplied returns when the applier stops.
+	// The tables stay locked until the commit is applied. This goroutine always ends, because the log completes every ticket and WaitApplied
+	// returns when the applier stops.
+	go func() {
 		defer owner.Rollback()
 		if ctx := context.Background(); t.Wait(ctx) == nil {
 			_ = s.o.WaitApplied(ctx, t.Position)
@@ -131,8 +139,9 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 	return t, nil
 }
 
-// forceExclusiveLock gives tx an EXCLUSIVE lock of a table without waiting. The transactions that write the table or lock its rows fail with 40001.
-// Their error names produced, the table that has received the records. The caller holds the sequencer's mutex.
+// forceExclusiveLock gives tx an EXCLUSIVE lock on a table without waiting. The transactions that write the table or lock its rows fail with
+// 40001. Their error message names the relation in the argument produced, whose new records are the cause. The caller holds the sequencer's
+// mutex.
 func (tx *Tx) forceExclusiveLock(table delta.RelationID, produced *catalog.Relation) {
 	s, res := tx.seq, Resource{ID: table}
 	tx.disableFastPathLocked(table)

@@ -10,22 +10,23 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A produced batch is acknowledged once it is durable, and its rows stay in memory until the applier has written them to the heap. Producers
-// can be faster than the applier for any length of time, so a batch for a table waits while too many rows are ahead of it.
+// This file applies backpressure to Kafka producers that write to tables. A produced batch is acknowledged once it is durable, and its rows
+// stay in memory until the applier has written them to the table's storage. Those rows are the backlog. Producers can outpace the applier
+// for any length of time, so a new batch waits while the backlog is full.
 //
-// The batches of a log.SharedLog (an external Kafka cluster) cannot wait, so their rows are not kept while the backlog is full. Such a
-// batch still aborts exactly the transactions that have locked its rows. The applier decodes the batch again, and a writer that needs any
-// row of the table waits until the batch is applied.
+// A batch from an external Kafka cluster (log.SharedLog) cannot wait. While the backlog is full, the rows of such a batch are therefore not
+// kept in memory, and the applier decodes the batch again. The batch still aborts exactly the transactions that have locked its rows. A
+// writer that needs any row of the table waits until the batch is applied.
 
-// backlog measures the produced rows of tables that wait for the applier.
+// backlog measures the memory of the table rows that Kafka clients have produced and that are not applied yet.
 type backlog struct {
 	// appends are in the order of their Positions, and bytes is the sum of their sizes.
 	appends []unappliedAppend
 	bytes   limit.Bytes
 	// shrunk is closed when an append is removed. It is nil while no batch waits.
 	shrunk chan struct{}
-	// uncached lists the tables and unique indexes with unapplied changes that were not kept in memory, because the backlog was full or a
-	// commit had many. The value is the Position of the last such append.
+	// uncached lists the tables and unique indexes that have unapplied changes which are not kept in memory. That happens when the backlog
+	// is full, or when a commit changes too many rows. The value is the Position of the last append with such changes.
 	uncached map[delta.RelationID]log.Position
 }
 
@@ -39,7 +40,7 @@ func (b *backlog) add(t *log.Ticket, bytes limit.Bytes) {
 	b.bytes += bytes
 }
 
-// dropFinished removes the first appends for as long as isOver is true of them, and wakes the waiting batches.
+// dropFinished removes appends from the front of the backlog until isOver returns false for one, and wakes the batches that wait for room.
 func (b *backlog) dropFinished(isOver func(*log.Ticket) bool) {
 	for len(b.appends) > 0 && isOver(b.appends[0].ticket) {
 		b.bytes -= b.appends[0].bytes
@@ -52,7 +53,8 @@ func (b *backlog) dropFinished(isOver func(*log.Ticket) bool) {
 	}
 }
 
-// cachesProduced reports whether the rows of the next produced batch stay in memory until they are applied. The caller holds mu.
+// cachesProduced reports whether the rows of the next produced batch are kept in memory until they are applied. They are not kept if the
+// backlog is full and the log is an external Kafka cluster, whose batches cannot wait for room. The caller holds mu.
 func (s *Sequencer) cachesProduced() bool {
 	return s.mu.backlog.bytes <= s.o.Spill || s.o.Log.Shared() == nil
 }
@@ -73,7 +75,8 @@ func (s *Sequencer) watchBacklog() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b := &s.mu.backlog
-	b.dropFinished(s.isAppliedOrFailed) // Nothing announces the failure of an append.
+	// The sequencer is not notified when an append fails, so failed appends are removed here.
+	b.dropFinished(s.isAppliedOrFailed)
 	if b.bytes <= s.o.Spill {
 		return nil
 	}
@@ -83,9 +86,10 @@ func (s *Sequencer) watchBacklog() <-chan struct{} {
 	return b.shrunk
 }
 
-// awaitBacklog waits until the backlog takes at most Options.Spill, if a table is among the relations that a request writes. It gives up after
-// Options.ProducerTimeout, before the client's request times out. It does not wait on a full disk, where the log refuses the batch, or for a
-// log.SharedLog, which orders no other append meanwhile.
+// awaitBacklog makes a produce request wait until the unapplied rows in memory take at most Options.Spill bytes. Only a request that writes
+// a table waits. It gives up after Options.ProducerTimeout, before the client's request times out. It does not wait on a full disk, where
+// the log refuses the batch anyway. Nor does it wait if the log is an external Kafka cluster (log.SharedLog), because that would block all
+// other appends.
 func (s *Sequencer) awaitBacklog(ctx context.Context, relations []*catalog.Relation) {
 	if !slices.ContainsFunc(relations, isTable) {
 		return

@@ -16,20 +16,21 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A writer of a keyed stream may read the events with some tags, decide on them, and append only if no such event has arrived since. This
-// file checks that condition, a boundary: against the stored events (the heap) when it is stated, and again at the commit, when it also
-// checks the events that are in the log but not applied yet.
+// A writer of a keyed stream may read the events that have certain tags, make a decision from them, and then append only if no further event
+// with those tags has arrived. This optimistic concurrency condition is called a boundary. It is checked against the stored events when the
+// writer states it. It is checked again at the commit, then also against the events that are in the log but not applied yet.
 
-// boundary is a condition of the commit: no event with all the tags arrives after a position. It takes no lock, so writers whose conditions
-// overlap cannot deadlock. The first to commit wins.
+// boundary is a condition for a commit: the stream has no event after the position Boundary.After that has all of Boundary.Tags. It takes no
+// lock, so writers whose conditions overlap cannot deadlock. The first to commit wins.
 type boundary struct {
 	stream *catalog.Relation
 	ingest.Boundary
-	// checked is the position up to which the heap was searched.
+	// checked is the log sequence number up to which the stored events have been searched for a match.
 	checked uint64
 }
 
-// ExpectNoEvents fails with 23505, now or at the commit, if another transaction has appended an event with all the tags after the position.
+// ExpectNoEvents makes the transaction conditional: no other transaction may have appended an event to the stream that has all of
+// condition.Tags and comes after the position condition.After. A violation fails this call or the commit with 23505.
 func (tx *Tx) ExpectNoEvents(ctx context.Context, stream *catalog.Relation, condition ingest.Boundary) error {
 	if err := tx.addBoundary(ctx, stream, condition); err != nil {
 		return err
@@ -64,7 +65,8 @@ func (tx *Tx) addBoundary(ctx context.Context, stream *catalog.Relation, conditi
 	return nil
 }
 
-// checkStored searches the events with the first tag that the heap has received since the last search.
+// checkStored fails if an event that was stored since the last search has all of b.Tags. A matching event must have the first tag, so only
+// that tag's index entries are scanned.
 func (b *boundary) checkStored(stored heap.Reader) (err error) {
 	through := stored.Position().Sequence
 	it := stored.IndexScan(b.stream.Events.Arrivals, rows.ArrivalEntry(b.Tags[0], b.checked+1, nil), rows.ArrivalEntry(b.Tags[0], math.MaxUint64, nil), false)
@@ -79,7 +81,7 @@ func (b *boundary) checkStored(stored heap.Reader) (err error) {
 	return cmp.Or(err, closeErr)
 }
 
-// check fails if an event has all the tags.
+// check returns a conflict error if the encoded event has all of b.Tags.
 func (b *boundary) check(encoded []byte) error {
 	event, err := rows.DecodeWanted(b.stream, encoded, []int{b.stream.Events.Tags})
 	if err != nil {
@@ -94,8 +96,8 @@ func (b *boundary) check(encoded []byte) error {
 	return e
 }
 
-// lacksEvents reports whether a large commit has events for an index of tags that are neither in mu.pending nor in the heap. The caller holds
-// mu.
+// lacksEvents reports whether a stream may have events that cannot be looked up by tag yet. arrivals is the id of the stream's index of
+// tags. The events of a large commit are not listed in mu.pending, so they are found only once that index has them. The caller holds mu.
 func (s *Sequencer) lacksEvents(arrivals delta.RelationID) bool {
 	hasUnappliedCommit := s.mu.applied.Less(s.mu.lastWrite[arrivals]) && !s.isAllApplied()
 	return hasUnappliedCommit || s.o.Heap.IsBehind(arrivals)
@@ -106,7 +108,8 @@ func (s *Sequencer) isAllApplied() bool {
 	return s.isAppliedOrFailed(s.mu.lastAppend) && !s.mu.applied.Less(s.o.Log.End())
 }
 
-// awaitCheckable waits for the large commits whose events checkBoundaries could not check yet.
+// awaitCheckable waits until large commits to the streams of the transaction's conditions (ExpectNoEvents) are applied. Their events are not
+// kept in memory, so checkBoundaries cannot see them earlier.
 func (tx *Tx) awaitCheckable(ctx context.Context) error {
 	s := tx.seq
 	for _, b := range tx.boundaries {
@@ -133,7 +136,8 @@ func (tx *Tx) checkBoundaries() error {
 	for i := range tx.boundaries {
 		b := &tx.boundaries[i]
 		arrivals := b.stream.Events.Arrivals
-		// Such a commit has come since awaitCheckable. Waiting for it under the mutex would block all commits.
+		// A large commit has arrived since awaitCheckable, and its events cannot be checked until it is applied. Waiting for that under the
+		// mutex would block all commits, so this transaction fails.
 		if s.lacksEvents(arrivals) {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}

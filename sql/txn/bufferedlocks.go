@@ -13,18 +13,19 @@ import (
 // can move to disk. When another transaction asks for such a lock, it is copied back into the lock table (importBufferedLocks). This file moves
 // locks into the buffer, and releases them again for a rollback to a savepoint.
 
-// bufferedLocks lists the locks in the write buffer that were taken after each LockMark, such as a savepoint. Each item has the modes that
-// its lock gained, so releasing the items after a LockMark leaves the locks as they were at that point.
+// bufferedLocks is the undo list for the row locks that a transaction keeps in its write buffer. Each item has a lock, the modes that the
+// lock gained, and the LockMark (such as a savepoint) after which it gained them. Releasing the items after a LockMark therefore restores
+// the locks as they were at that point.
 type bufferedLocks struct {
 	taken spill.Log
-	// chunks describe the records of taken, each of which lists many locks. The locks are in ascending order of their LockMark.
+	// chunks has one element for each record in the spill log taken. A record holds many items, in ascending order of their LockMark.
 	chunks []takenChunk
 }
 
 type takenChunk struct {
 	offset int64
-	size   int      // of the items that are left in it
-	last   LockMark // of its last item
+	size   int      // the bytes of the record's items that are not released yet
+	last   LockMark // the mark of the last of those items
 }
 
 // announceBuffered makes other transactions look for row locks in the write buffer of tx, as well as in the lock table. The caller holds
@@ -42,7 +43,8 @@ func (tx *Tx) bufferedModes(res Resource) (modes, error) {
 	return modes(locks), err
 }
 
-// An item begins with its LockMark, in 8 bytes. These are the offsets of its other fields. The key follows the header.
+// An item of bufferedLocks describes one lock, and begins with an 8-byte LockMark. These constants are the byte offsets of its other fields.
+// The row's key follows at takenHeader.
 const (
 	takenRelation  = 8
 	takenModes     = takenRelation + 4
@@ -66,8 +68,8 @@ func (f *bufferedLocks) note(list []takenLock) {
 	f.taken.Add(b)
 }
 
-// takeSince removes the locks that were taken after the mark since, such as a savepoint, from the last chunk only, and returns them. An
-// empty result means that none is left.
+// takeSince removes and returns locks that were taken after the given mark, such as a savepoint. One call handles only the last chunk of the
+// list, so the caller repeats it until the result is empty.
 func (f *bufferedLocks) takeSince(since LockMark) (list []heldLock, err error) {
 	if len(f.chunks) == 0 || f.chunks[len(f.chunks)-1].last < since {
 		return nil, nil
@@ -105,7 +107,8 @@ func (tx *Tx) bufferLocks() error {
 		tx.taken.list = slices.DeleteFunc(tx.taken.list, takenLock.isRow)
 		return nil
 	}
-	// A rollback to a savepoint must release only the modes that the buffer does not have from before.
+	// The list gained leaves out the lock modes that the write buffer already has. Those were taken earlier, so a rollback to a savepoint
+	// must not release them along with the newer locks.
 	var gained []takenLock
 	for _, l := range tx.taken.list {
 		older, err := tx.bufferedModes(l.Resource)

@@ -7,17 +7,18 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// Chain commits transactions one after another without waiting for the disk between them. None takes effect unless all before it do.
-// After an error the chain is not used again.
+// Chain commits transactions one after another without waiting for the disk between them. A transaction takes effect only if all earlier
+// ones in the chain do. A Chain must not be used after an error.
 type Chain struct{ last *log.Ticket }
 
-// Commit submits tx to the log. wait, which any goroutine may call once, returns as Tx.Commit does.
+// Commit submits tx to the log, normally without waiting until it is durable. The returned function waits for the outcome and returns the
+// error that Tx.Commit would. Any goroutine may call that function, once.
 func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() error, err error) {
 	if c.last != nil {
 		tx.addDependency(c.last)
 	}
-	// These commits do wait for the disk. A Kafka cluster may fail one append and accept the next that is already in flight, and the next
-	// transaction must see new definitions.
+	// Some commits cannot be pipelined, and go through the blocking Tx.Commit. An external Kafka cluster may fail one append and accept the
+	// next one, which is already in flight. A change of the catalog must be visible to the next transaction.
 	isOverKafka := tx.seq.o.Log.Shared() != nil
 	changesDefinitions := len(tx.catalogRecords) > 0
 	if isOverKafka || changesDefinitions || tx.Large() || tx.keepsLocks() || tx.Truncates() {

@@ -46,7 +46,7 @@ func (tx *Tx) Write(c Change) error {
 	return tx.limitMemory(tx.seq.o.Spill)
 }
 
-// Claim notes that the row at key takes a value (entry) of a unique index; the caller holds the entry's lock.
+// Claim records that the row with the primary key key takes the value entry of a unique index. The caller holds the lock on that entry.
 func (tx *Tx) Claim(index delta.RelationID, entry, key []byte) error {
 	if err := tx.changes.Claim(index, entry, key); err != nil {
 		return err
@@ -54,23 +54,24 @@ func (tx *Tx) Claim(index delta.RelationID, entry, key []byte) error {
 	return tx.limitMemory(tx.seq.o.Spill)
 }
 
-// Claimed returns the key of the row that has claimed an entry last. The caller must check whether that row still has the entry.
+// Claimed returns the primary key of the row that this transaction has last given the value entry of a unique index. The row may have
+// changed again since, so the caller must check whether it still has that value.
 func (tx *Tx) Claimed(index delta.RelationID, entry []byte) ([]byte, bool) {
 	claim, found := tx.lastRecord(index, entry, buffer.All)
 	return claim.New, found
 }
 
-// lastRecord returns the last change of a key among the first n. An error ends the transaction.
+// lastRecord returns the last change of a key among the transaction's first n changes. A read error marks the transaction as failed.
 func (tx *Tx) lastRecord(id delta.RelationID, key []byte, n int) (buffer.Record, bool) {
 	r, found, err := tx.changes.Last(id, key, n)
 	_ = tx.fail(err)
 	return r, found
 }
 
-// Count is how many changes there are.
+// Count returns the number of changes that the transaction has made.
 func (tx *Tx) Count() int { return tx.changes.Count() }
 
-// Size is about how many bytes the changes in memory take as keys and values. Their commit takes a few times that.
+// Size returns the approximate bytes of the keys and values of the changes in memory. Committing them takes a few times as much memory.
 func (tx *Tx) Size() int64 { return tx.changes.Size() }
 
 // Own returns this transaction's version of a row. changed is false if the transaction has not changed the row.
@@ -80,13 +81,14 @@ func (tx *Tx) Own(rel delta.RelationID, key []byte) (r row.Row, changed bool) {
 	return r, changed
 }
 
-// Touched reports whether a change after the first n has changed a row.
+// Touched reports whether the transaction has changed the row at key since its first n changes.
 func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 	r, found := tx.lastRecord(rel, key, buffer.All)
 	return found && r.Number >= n
 }
 
-// Follow returns the present primary key of the row that had a key when there were n changes, or nil if the transaction has deleted it since.
+// Follow tracks a row through the transaction's own updates of its primary key. key is the row's primary key after the transaction's first n
+// changes. Follow returns the row's present primary key, or nil if the transaction has deleted the row since.
 func (tx *Tx) Follow(rel *catalog.Relation, key []row.Value, n int) ([]row.Value, error) {
 	for {
 		r, found, err := tx.changes.Departure(rel.ID, rows.KeyOf(nil, rel, key), n)
@@ -113,8 +115,9 @@ func (tx *Tx) changedBefore(res Resource, n int) bool {
 	return found
 }
 
-// Since calls fn with all changes after the first n, in order and a batch at a time, including the changes that fn itself makes. A row may
-// have changed again later: Last returns its final version. A change of a dropped relation has no rows.
+// Since calls fn with the transaction's changes after the first n, in order and in batches, including the changes that fn itself makes. A
+// row may have changed again later, and Tx.Last returns its final version. If a change's relation has been dropped, the change has neither
+// an old nor a new row.
 func (tx *Tx) Since(n int, fn func([]Change) error) error { return tx.Between(n, buffer.All, fn) }
 
 // Between is Since for the changes with the numbers in [from, to).
@@ -132,7 +135,7 @@ func (tx *Tx) Between(from, to int, fn func([]Change) error) error {
 	return nil
 }
 
-// Last returns the final version of the row of a change from Since, or nil if the row is deleted.
+// Last returns the transaction's final version of the row that c changes, or nil if the row is deleted. c must come from Tx.Since.
 func (tx *Tx) Last(c *Change) row.Row {
 	if c.Relation.Keyed() && !tx.changes.Repeats(c.Relation.ID) {
 		return c.New
@@ -141,14 +144,15 @@ func (tx *Tx) Last(c *Change) row.Row {
 	return r
 }
 
-// Relations yields the definitions under which rows were changed. A relation may come several times.
+// Relations yields the relations whose rows the transaction has changed, each with the definition that it had for those changes. A relation
+// may be yielded several times.
 func (tx *Tx) Relations() iter.Seq[*catalog.Relation] { return tx.changes.Relations }
 
 // Changed reports whether rows of a relation have changed.
 func (tx *Tx) Changed(rel delta.RelationID) bool { return tx.Truncated(rel) || tx.changes.Changed(rel) }
 
-// Each calls fn with this transaction's last change of every row of a keyed relation that it changed, and every row that it appended to
-// one without a key.
+// Each calls fn with the transaction's changes of a relation. If the relation has a primary key, fn gets only the last change of each row.
+// Otherwise it gets every appended row.
 func (tx *Tx) Each(rel delta.RelationID, fn func(Change) error) error {
 	f := tx.Freeze()
 	defer f.Close()

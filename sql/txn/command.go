@@ -11,20 +11,21 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// command tracks the events of keyed streams that a client appends together, to detect a retry that is only partly a duplicate.
+// command tracks the events of keyed streams that a client appends in one request, to detect a request that mixes new events with
+// duplicates.
 //
-// An event whose id is already stored is a duplicate. Its expected revision and conditions are not checked, because they held the first time.
-// They then protect no other event, however. So an append that states a revision or a condition is a conflict as soon as it has both a
-// duplicate and a new event.
+// An event whose id is already stored is a duplicate. Its conditions, such as an expected revision, are not checked again, because they held
+// the first time. A new event of the same request might rely on those unchecked conditions. So a request that states any condition fails
+// with a conflict as soon as it has both a duplicate and a new event.
 type command struct {
 	conditional, hasNew bool
-	// table and head name the key of the first duplicate. table is nil if there is none.
+	// table and head are the stream and the encoded key of the first duplicate event. table is nil if there is no duplicate.
 	table *catalog.Relation
 	head  []byte
 }
 
-// noteEvent counts an event as new or as a duplicate, and fails if a conditional append now has both kinds. conditional says that the event
-// has stated a revision or a condition. Errors: 23505.
+// noteEvent records whether an event of the current request is new or a duplicate of a stored one. It fails with 23505 if the request has
+// both kinds and states a condition. The argument conditional says that this event states one, such as an expected revision.
 func (tx *Tx) noteEvent(ctx context.Context, table *catalog.Relation, event row.Row, receipt ingest.Receipt, conditional bool) error {
 	c := &tx.command
 	if !receipt.Duplicate {
@@ -38,8 +39,8 @@ func (tx *Tx) noteEvent(ctx context.Context, table *catalog.Relation, event row.
 	return tx.checkCommand(ctx)
 }
 
-// noteCondition notes that the transaction's events depend on a condition, and fails if they include both new ones and duplicates. Errors:
-// 23505.
+// noteCondition records that the transaction's events depend on a condition, such as an expected revision. It fails with 23505 if some of
+// those events are new and others are duplicates of stored ones.
 func (tx *Tx) noteCondition(ctx context.Context) error {
 	tx.command.conditional = true
 	return tx.checkCommand(ctx)
@@ -50,7 +51,8 @@ func (tx *Tx) checkCommand(ctx context.Context) error {
 	if !c.conditional || !c.hasNew || c.table == nil {
 		return nil
 	}
-	last, _, err := tx.Entry(ctx, c.table.Events.Heads, c.head) // without the command's own events, which will not be stored
+	// The error reports the key's last revision without this request's own events, which will not be stored.
+	last, _, err := tx.Entry(ctx, c.table.Events.Heads, c.head)
 	if err != nil {
 		return err
 	}
@@ -77,7 +79,7 @@ func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byt
 func (tx *Tx) readEvent(ctx context.Context, table *catalog.Relation, key []byte) (row.Row, error) {
 	s := tx.seq
 	encoded, found, err := s.o.Heap.Get(table.ID, key)
-	if err == nil && !found { // its append is ordered, but not applied yet
+	if err == nil && !found { // The event's append is in the log but not applied yet.
 		if err = tx.AwaitSeen(ctx); err == nil {
 			err = s.o.WaitApplied(ctx, s.o.Log.End())
 		}

@@ -28,20 +28,22 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 	return nil
 }
 
-// stampBuckets is the size of the hash tables in stamps. Lock names that share a bucket only cause a statement to be planned once more.
+// stampBuckets is the length of the arrays in stamps, which are indexed by the hash of a lock's name. A collision is harmless: it only
+// causes a statement to be planned again.
 const stampBuckets = 4096
 
-// stamps record when each definition lock was last held by a commit, so that LockDefinition can detect a stale plan. Both arrays are
-// indexed by the hash of the lock's name. any has the Position of the last commit that held the lock in any mode, and exclusive that of the
-// last commit that held it exclusively.
+// stamps records which commit last held each lock on a part of the catalog, so that LockDefinition can detect a stale plan. Both arrays are
+// indexed by the hash of the lock's name. The array any has the Position of the last commit that held the lock in any mode. The array
+// exclusive has that of the last commit that held it exclusively.
 type stamps struct{ any, exclusive [stampBuckets]log.Position }
 
 var stampSeed = maphash.MakeSeed()
 
 func stampOf(name string) uint64 { return maphash.String(stampSeed, name) % stampBuckets }
 
-// LockDefinition locks a part of the catalog, by a name of the caller's choice, until the transaction's commit is applied. If the lock is new
-// to the transaction, changed is the Position of the last commit that held it in a conflicting mode. A plan from before that may be stale.
+// LockDefinition locks a part of the catalog until the transaction's commit is applied. The caller chooses the name that stands for that
+// part. The result is the Position of the last commit that held the lock in a conflicting mode, so a plan made before that Position may be
+// stale. It is zero if the transaction already holds the lock.
 func (tx *Tx) LockDefinition(ctx context.Context, name string, exclusive bool, timeout time.Duration) (changed log.Position, err error) {
 	s, want := tx.seq, Share.set()
 	stamp := &s.mu.stamps.exclusive[stampOf(name)]
@@ -74,7 +76,8 @@ func (tx *Tx) stampDefinitions(at log.Position) {
 // UseReserve notes that the transaction frees space. Unless it also writes rows or needs space, it can commit on a full disk.
 func (tx *Tx) UseReserve() { tx.freesSpace = true }
 
-// NeedSpace notes that applying the transaction's definitions writes much data. On a full disk its commit would block all later ones.
+// NeedSpace records that applying the transaction's DDL writes much data. Such a transaction must not commit on a full disk, where it could
+// not be applied and would block all later commits.
 func (tx *Tx) NeedSpace() { tx.needsSpace = true }
 
 // UsesReserve reports whether the commit is let through on a full disk.
@@ -82,7 +85,7 @@ func (tx *Tx) UsesReserve() bool {
 	return tx.freesSpace && !tx.needsSpace && tx.changes.Empty() && len(tx.catalogRecords) > 0
 }
 
-// Records are the catalog records noted so far.
+// Records returns the catalog records that Define has added to the transaction.
 func (tx *Tx) Records() []*catalog.Record { return tx.catalogRecords }
 
 // Topic returns this transaction's last definition of a topic, or nil if it has none.

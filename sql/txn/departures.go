@@ -28,8 +28,8 @@ type departure struct {
 type departures struct {
 	newest map[Resource]*departure
 	queue  []*departure // in the order of the log
-	// untracked has, by table, the last commit whose departures are missing here, because it was too large for memory or maxDepartures has
-	// pushed them out.
+	// untracked has, for each table, the Position of the last commit whose deletions and key changes are missing here. Either the commit was
+	// too large for memory, or its entries were evicted at the limit maxDepartures.
 	untracked map[delta.RelationID]log.Position
 }
 
@@ -38,7 +38,8 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 	if !tx.removesRows {
 		return nil, nil
 	}
-	// occupants has the committed row that each touched key holds so far. It is nil for a key that is free or holds a new row.
+	// occupants tracks committed rows while the changes are replayed. For each key changed so far, it has the departure of the committed row
+	// that has moved to that key. The value is nil if the key is free or holds a row that the transaction has inserted.
 	occupants := map[Resource]*departure{}
 	follow := func(c buffer.Record) error {
 		updatesInPlace := c.Old != nil && c.New != nil
@@ -48,7 +49,8 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 		res := Resource{c.Relation.ID, string(c.Key)}
 		d, touched := occupants[res]
 		if c.New != nil {
-			occupants[res] = d // if a row has moved here, the delete of its old key has set d
+			// A change of key is a delete followed by an insert. If this is such an insert, the delete has already set d.
+			occupants[res] = d
 			return nil
 		}
 		if !touched {
@@ -76,7 +78,7 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 	return list, err
 }
 
-// add notes the rows that a commit has deleted or given another key.
+// add records the rows that the commit t has deleted or given another primary key. Beyond maxDepartures it evicts the oldest entries.
 func (ds *departures) add(list []*departure, t *log.Ticket) {
 	for _, d := range list {
 		if d.to != nil && string(d.to) == d.from.Key {
@@ -118,9 +120,11 @@ func (s *Sequencer) pruneDepartures() {
 	}
 }
 
-// departureAfter returns the first commit after the Position at that has deleted the row res or given it another key, or nil. vacant says
-// that the key has no row now. The row that the reader saw must then have left, so the last departure is returned even if it is not after
-// at. untracked says that a row of the table may have moved without a recorded departure.
+// departureAfter finds out where a row went that a statement read under the key res at the Position at. It returns the first later commit
+// that deleted the row or changed its key, or nil.
+//
+// The caller sets vacant if the key has no row now. The row must then have left, so the key's last departure is returned even if it is not
+// later than the read. The result untracked says that some later departures from the table were not recorded.
 func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (first *departure, untracked bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,25 +14,28 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file encodes one piece of a transaction's changes as Kafka record batches, and joins the pieces into the append of a commit.
-// encoder.go runs the pieces in parallel. A round is a list of batches that are submitted together: one call of log.Bulk.Write for a large
-// commit.
+// This file encodes a transaction's changes as Kafka record batches. The changes are divided into pieces, which encoder.go encodes in
+// parallel. A piece has three forms of output: encodeRounds is for a transaction that has spilled to disk, encodeColumns for a bulk insert
+// into one stream, and encodeTyped for any other. Tx.encode joins the pieces of a commit in memory into one append.
+//
+// A round is a list of batches that are submitted together. For a transaction that has spilled, each round is one call of log.Bulk.Write.
 
 // piece is a run of consecutive changes that one goroutine encodes. Only a row's last change in the transaction becomes a record.
 type piece struct {
 	changes []buffer.Record
-	// stored has the committed row that each change replaces. It is empty if the transaction has spilled to disk.
+	// stored[i] is the committed row that changes[i] replaces. The slice is empty if the transaction has spilled to disk.
 	stored   []buffer.Stored
 	records  *ingest.Encoder
 	encoding sync.WaitGroup
-	// rounds are the result: lists of record batches that are submitted together. A commit that fits into memory has one list, and also its
-	// decoded rows.
+	// rounds is the output: lists of record batches, each of which is submitted as a unit. If the commit fits into memory, there is one
+	// list, and decoded has the same changes as rows for the applier.
 	rounds  [][]log.PartitionBatch
 	decoded *ingest.Decoded
 	err     error
 }
 
-// read takes a batch of changes, and returns the number of the next one.
+// read fills the piece with a batch of the buffer's changes, beginning at the number from. It skips a change if the same row changes again
+// later. It returns the number of the first change that it has not read.
 func (p *piece) read(b *buffer.Buffer, from int) (next int, err error) {
 	n := min(b.Count()-from, buffer.BatchChanges)
 	p.changes = slices.Grow(p.changes[:0], n)
@@ -83,7 +86,8 @@ func (p *piece) encodeRounds(size int) error {
 	return nil
 }
 
-// encodeTyped encodes the changes as one list of batches, and as decoded rows for the applier, which outlive the write buffer.
+// encodeTyped encodes the changes as one list of record batches. It also keeps them as decoded rows, so that the applier need not decode the
+// records. Those rows stay valid after the write buffer is closed.
 func (p *piece) encodeTyped() error {
 	var scratch row.Row
 	for i := range p.changes {
@@ -108,14 +112,16 @@ func (p *piece) encodeTyped() error {
 	}
 	for i := range decoded.Changes {
 		if c := &decoded.Changes[i]; c.Row != nil && !hasEntries(c.Relation) {
-			c.Row = row.Row{} // A later row has reused its memory.
+			// The values are invalid, because a later row has reused their memory. An empty row, unlike nil, does not mean a delete.
+			c.Row = row.Row{}
 		}
 	}
 	p.rounds, p.decoded = append(p.rounds, round), decoded
 	return nil
 }
 
-// isOfOneStream reports whether all changes are rows of one stream whose columns are complete before the commit.
+// isOfOneStream reports whether all changes of the piece are rows of the same stream, and whether that stream is plain (ingest.IsPlain): its
+// declared columns do not depend on a row's place in the log.
 func (p *piece) isOfOneStream() bool {
 	if len(p.changes) == 0 {
 		return false
@@ -127,7 +133,8 @@ func (p *piece) isOfOneStream() bool {
 	return !slices.ContainsFunc(p.changes, func(c buffer.Record) bool { return c.Relation != rel })
 }
 
-// encodeColumns is encodeTyped for the rows of one stream, which the applier takes as columns.
+// encodeColumns encodes rows of a single stream as one list of record batches. It also builds an Arrow record of the rows, which the applier
+// uses instead of decoding the batches.
 func (p *piece) encodeColumns() (err error) {
 	stream := p.changes[0].Relation
 	columns := row.NewBuilder(nil, stream.RowSchema())
@@ -155,8 +162,8 @@ func (p *piece) encodeColumns() (err error) {
 	return nil
 }
 
-// hasEntries reports whether a commit may need the values of a relation's rows, to note their unique values or revisions
-// (setEntriesPending).
+// hasEntries reports whether the rows of a relation may have unique values or event revisions. A commit must keep the decoded values of such
+// rows, from which setEntriesPending computes their index entries.
 func hasEntries(rel *catalog.Relation) bool { return rel.Events != nil || rel.Constrained() }
 
 func encodeDefinitions(records []*catalog.Record, now time.Time) ([]log.PartitionBatch, error) {
@@ -170,7 +177,8 @@ func encodeDefinitions(records []*catalog.Record, now time.Time) ([]log.Partitio
 	return batches, err
 }
 
-// encode turns the definitions and the changes in memory into one append, and returns its typed rows.
+// encode turns the transaction's catalog records and row changes into one append. It also returns the changes as decoded rows, which are
+// attached to the append for the applier. The transaction must not have spilled to disk.
 func (tx *Tx) encode(now time.Time) (a log.Append, decoded *ingest.Decoded, err error) {
 	e := tx.takeEncoder(now, 0)
 	defer e.close()
@@ -187,7 +195,8 @@ func (tx *Tx) encode(now time.Time) (a log.Append, decoded *ingest.Decoded, err 
 	return a, decoded, err
 }
 
-// joinDecoded concatenates typed rows. It keeps their columns if all are of one stream.
+// joinDecoded concatenates the decoded rows of several pieces of a commit. It keeps their columnar form (Decoded.Columns) only if all pieces
+// have it for the same stream.
 func joinDecoded(pieces []*ingest.Decoded) *ingest.Decoded {
 	if len(pieces) == 1 {
 		return pieces[0]

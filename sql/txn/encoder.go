@@ -22,24 +22,26 @@ const (
 	loadRoundBytes = 512 << 10
 )
 
-// encoder turns the write buffer into record batches. It encodes several runs of changes (pieces) concurrently, and delivers them in order,
-// as rounds: lists of batches that are submitted together.
+// encoder turns the changes in a transaction's write buffer into record batches. It encodes several runs of consecutive changes (pieces)
+// concurrently, and delivers the results in order. Each result is a list of batches that are submitted together, called a round.
 //
-// During a bulk insert (Tx.Load) it works ahead, on other cores while more rows arrive. The batches enter the log only with the commit, so a
-// slow client does not hold consumers back. If anything that they depend on has changed by then, the commit encodes all rows again.
+// During a bulk insert (Tx.Load) it works ahead on other cores while more rows arrive. The batches enter the log only with the commit, so a
+// slow client does not hold consumers back. If the rows, their definitions or the partition counts have changed by then, the commit encodes
+// all rows again.
 type encoder struct {
 	tx         *Tx
 	now        time.Time
 	partitions func(log.TopicID) int32
-	// duringLoad says that the encoder works during a bulk insert, before the commit. partitions then caches its first answer for each topic.
+	// duringLoad says that the encoder was started by a bulk insert, before the commit. The function partitions then keeps returning the
+	// first partition count that it found for a topic, so that isCurrent can detect a change.
 	duringLoad bool
 	// roundBytes is about the size of each log.Bulk.Write of a commit that has spilled to disk, and 0 for a commit in memory.
 	roundBytes int
-	next       int      // the number of the first change that no piece has
+	next       int      // the number of the first change that is not assigned to a piece yet
 	running    []*piece // oldest first
 
-	// Finished lists of batches go to emit once it is set. Until then they wait in rounds, with their bytes in file if the transaction has
-	// spilled.
+	// emit receives each finished list of record batches. While emit is nil, the lists are collected in rounds instead. If the transaction
+	// has spilled to disk, the bytes of the collected batches are kept in file.
 	emit    func([]log.PartitionBatch) error
 	rounds  [][]log.PartitionBatch
 	file    *spill.File
@@ -62,7 +64,7 @@ func (tx *Tx) encodeAhead() {
 	for tx.Count()-e.next >= buffer.BatchChanges {
 		if e.start(false) != nil {
 			tx.dropLoadEncoder()
-			tx.CommitTime = time.Time{} // This prevents another attempt.
+			tx.CommitTime = time.Time{} // Without a CommitTime, later calls do not try to encode ahead.
 			return
 		}
 		tx.changes.Watch() // Revised will report it if a change that is being encoded is replaced or undone.
@@ -90,8 +92,8 @@ func (tx *Tx) dropLoadEncoder() {
 	}
 }
 
-// takeEncoder returns the encoder of the commit, which is the one that encodeAhead has started if its batches are still right. The caller
-// closes it.
+// takeEncoder returns the encoder for the commit, which the caller must close. It reuses the encoder of a bulk insert (encodeAhead) if the
+// batches encoded so far are still valid, and otherwise returns a new one.
 func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
 	if e := tx.loadEncoder; e != nil && e.now.Equal(now) && e.roundBytes <= roundBytes && e.isCurrent() {
 		tx.loadEncoder = nil
@@ -101,7 +103,8 @@ func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
 	return &encoder{tx: tx, now: now, partitions: tx.partitions(), roundBytes: roundBytes}
 }
 
-// isCurrent reports whether the changes, their definitions and their partition counts are still those that the encoder has used.
+// isCurrent reports whether the batches that were encoded ahead of the commit are still valid. They are not if the encoded rows, their
+// definitions or a topic's partition count have changed since.
 func (e *encoder) isCurrent() bool {
 	tx := e.tx
 	if tx.changes.Revised() || len(tx.rewritten) > 0 || tx.Large() != (e.file != nil) {
@@ -116,8 +119,9 @@ func (e *encoder) isCurrent() bool {
 	return true
 }
 
-// start begins to encode the next run of changes. If finishing is set, the last run is encoded on the caller's goroutine. If too many
-// pieces are running, start first waits for the oldest, and reuses its memory.
+// start begins to encode the next run of changes (a piece), normally on a new goroutine. finishing says that the transaction is committing,
+// in which case the last piece is encoded on the caller's goroutine. If too many pieces are running, start first waits for the oldest and
+// reuses its memory.
 func (e *encoder) start(finishing bool) (err error) {
 	p := &piece{}
 	if n := len(e.running); n > 0 && n >= min(2*workers.Cores(), maxPieces) {
@@ -135,7 +139,8 @@ func (e *encoder) start(finishing bool) (err error) {
 		p.records = ingest.NewEncoder(e.now, e.partitions, 0)
 		p.records.Codec = record.Snappy
 	}
-	if finishing { // Before the commit, statements may still change the map while the piece is encoded.
+	// The map tx.rewritten is shared only during the commit. Until then, statements may change it while the piece is encoded.
+	if finishing {
 		p.records.Rewritten = e.tx.rewritten
 	}
 	e.running = append(e.running, p)

@@ -12,7 +12,8 @@ import (
 )
 
 // An erasure removes all data of one key, from the log too. A transaction requests it with a catalog record, which names the key only by a
-// digest. This file lists a transaction's erasures, and refuses new rows that must not commit with them.
+// digest. This file lists a transaction's erasures, and refuses new rows of the erased keys. It also lets a caller forbid all new rows of a
+// relation (ForbidNewRows).
 
 // Erasures returns the erasures that the transaction has defined.
 func (tx *Tx) Erasures() (list []log.Erased) {
@@ -27,7 +28,8 @@ func (tx *Tx) Erasures() (list []log.Erased) {
 // Erases reports whether the transaction may have erased a key.
 func (f *Frozen) Erases() bool { return f.tx != nil && f.tx.erases }
 
-// checkNotErased refuses a new row of a key that the transaction has erased: the erasure removes all records of the key up to its own append.
+// checkNotErased refuses a new row whose key the transaction has erased. An erasure removes all records of the key up to and including the
+// transaction's own append, so the new row would be lost.
 func (tx *Tx) checkNotErased(c *Change) error {
 	if !tx.erases || c.New == nil || c.Relation.ErasableKey() == nil {
 		return nil
@@ -39,7 +41,8 @@ func (tx *Tx) checkNotErased(c *Change) error {
 	return nil
 }
 
-// ForbidNewRows makes the commit fail with refusal if the transaction adds a row to a relation, before or after the call.
+// ForbidNewRows makes the commit fail with the error refusal if the transaction adds a row to the relation, whether before or after this
+// call.
 func (tx *Tx) ForbidNewRows(rel delta.RelationID, refusal error) {
 	if !slices.ContainsFunc(tx.forbidden, func(f forbiddenRows) bool { return f.rel == rel }) {
 		tx.forbidden = append(tx.forbidden, forbiddenRows{rel, refusal})

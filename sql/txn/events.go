@@ -18,28 +18,32 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file assigns revisions to the events of a keyed stream, for SQL and for produced records alike. An event's revision is its number
-// within its key. The writer locks the key until its append is ordered, and continues from the key's newest revision: its own, one that is
-// in the log but not applied yet, or the stored one. Two indexes serve this: Events.Heads maps a key to its last revision, and Events.IDs
-// maps an event id to its event.
+// This file assigns revisions to the events of a keyed stream, for SQL and for produced records alike. An event's revision is its sequence
+// number within its key. The writer holds a lock on the key until its append has a Position, and continues from the key's newest revision.
+// That revision may come from the writer's own transaction, from an unapplied append, or from storage. Two indexes serve this: Events.Heads
+// maps a key to its last revision, and Events.IDs maps an event id to its event.
 
 const (
-	// maxEventKey bounds the bytes of a key, an event id or a tag, which locks and indexes repeat.
+	// maxEventKey bounds the bytes of an event's key, its id and each of its tags, because they are copied into locks and index entries.
 	maxEventKey = 8 << 10
 	// maxTags bounds the tags of an event or a condition.
 	maxTags = 1000
 )
 
-// StaleRevision is the cause of a conflict with the events of a key. It is the key's current revision.
+// StaleRevision is the error that a conflict on a keyed stream wraps. Its value is the key's current revision: the sequence number of the
+// key's last event.
 type StaleRevision int64
 
 func (r StaleRevision) Error() string {
 	return fmt.Sprintf("the key's current revision is %d", int64(r))
 }
 
-// AppendEvent appends an event to a keyed stream and sets its revision, unless the stream already has its id. Such a duplicate becomes a
-// rejected record if its content differs from the stored event's. Errors: 23505 if the event expects another revision or a conditional
-// append has both new events and duplicates, 54000, and those of locks.
+// AppendEvent appends an event to a keyed stream and sets its revision, which is its sequence number within its key. An event whose id is
+// already stored is a duplicate and is not appended. If a duplicate's content differs from the stored event's, it is kept as a rejected
+// record.
+//
+// AppendEvent fails with 23505 if the event states a revision other than the next, or if the transaction states a condition and has both new
+// events and duplicates. It fails with 54000 if the key, the id or the tags are too large, and it returns the errors of lock waits.
 func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	conditional := !event[stream.Events.Revision].IsNull()
 	receipt, err := tx.AppendIfNew(ctx, stream, event, timeout)
@@ -56,11 +60,12 @@ func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event r
 	return receipt, tx.Write(Change{Relation: ingest.Rejections, New: rejection})
 }
 
-// AppendIfNew is AppendEvent for a writer that wants conflicts to be skipped. A duplicate neither makes a conditional append fail nor
-// becomes a rejected record.
+// AppendIfNew is like AppendEvent, but silently skips an event whose id is already stored. Such a duplicate is not kept as a rejected
+// record, and does not conflict with the transaction's new events.
 func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	table := stream.AsTable()
-	if err := tx.checkNotErased(&Change{Relation: table, New: event}); err != nil { // the heap still has the ids of the erased events
+	// This check cannot wait for Write. The ids of erased events are still stored, so the event could be skipped as a duplicate.
+	if err := tx.checkNotErased(&Change{Relation: table, New: event}); err != nil {
 		return ingest.Receipt{}, err
 	}
 	receipt, err := tx.assignRevision(ctx, table, event, timeout)
@@ -70,7 +75,9 @@ func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event r
 	return receipt, tx.Write(Change{Relation: table, Key: rows.Key(nil, table, event), New: event})
 }
 
-// assignRevision claims the next revision of an event's key, and the event's id. table is the stream's AsTable.
+// assignRevision locks the key and the id of an event, and writes the key's next revision (sequence number) into the event. If the key
+// already has an event with that id, it returns that event's revision in a receipt marked Duplicate. table is the stream's definition as a
+// table (Relation.AsTable).
 func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event row.Row, timeout time.Duration) (_ ingest.Receipt, err error) {
 	e, head := table.Events, rows.HeadEntry(table, event)
 	var id []byte
@@ -86,7 +93,8 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 	if err := checkTags(rows.Tags(table, event)); err != nil {
 		return ingest.Receipt{}, err
 	}
-	var stored []byte // This is the heap key of the event that has the id already: its key, as in head, followed by its revision.
+	// If an event already has this id, stored is set to that event's primary key: its encoded key, followed by its revision.
+	var stored []byte
 	last, err := tx.lockNewestEntry(ctx, e.Heads, head, timeout)
 	if err == nil && id != nil {
 		stored, err = tx.lockNewestEntry(ctx, e.IDs, id, timeout)
@@ -122,13 +130,14 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 
 const decideAgain = "Read the newer events, and decide again."
 
-// conflictAt is conflict with an error that reports the key's current revision.
+// conflictAt returns a unique violation (23505), as Tx.conflict does, and includes the key's current revision in the error.
 func (tx *Tx) conflictAt(ctx context.Context, table *catalog.Relation, constraint string, current int64, format string, args ...any) error {
 	e := errs.New(errs.Conflict, "%s: %w", fmt.Sprintf(format, args...), StaleRevision(current))
 	return tx.conflict(ctx, table, constraint, e.WithDetail("Current revision: %d.", current).WithHint(decideAgain))
 }
 
-// conflict returns e as a 23505 once the events that have caused it are durable, so that the client finds them when it reads again.
+// conflict returns e as a unique violation (23505). It first waits until the conflicting events are durable, so that the client finds them
+// when it reads again.
 func (tx *Tx) conflict(ctx context.Context, table *catalog.Relation, constraint string, e *errs.Error) error {
 	e.State, e.Schema, e.Table, e.Constraint = codes.UniqueViolation, table.Schema, table.Name, constraint
 	return cmp.Or(tx.AwaitSeen(ctx), error(e))
@@ -165,7 +174,8 @@ func checkTags(tags []string) (err error) {
 	return err
 }
 
-// setEventPending notes the revision and the tags of an event that the heap does not have yet. The caller holds mu.
+// setEventPending keeps the revision and the tags of an unapplied event in memory, so that later writers can continue the key's numbering
+// and check their conditions on tags. The caller holds mu.
 func (s *Sequencer) setEventPending(c *ingest.RecordChange, t *log.Ticket) {
 	e := c.Relation.Events
 	s.setPending(&pendingRow{res: Resource{e.Heads, string(rows.HeadEntry(c.Relation, c.Row))}, row: rows.EncodeRevision(c.Row[e.Revision].Int()), ticket: t})

@@ -14,9 +14,9 @@ import (
 // would. The heap has only the newest version of each row, so the sequencer records the versions that are committed while any snapshot is
 // open. rows.go checks writes against this history, and reads.go checks reads.
 
-// maxHistory bounds the memory of the history. Beyond it the oldest versions are dropped, and the checks for older snapshots become
-// coarser: a write compares the row's newest value with the snapshot's, and any change of a relation conflicts with all reads of that
-// relation.
+// maxHistory bounds the memory of the row versions that are kept for conflict checks against open snapshots. Beyond it, the oldest versions
+// are dropped, and the checks for older snapshots become coarser. A write then compares the row's newest value with its value in the
+// snapshot, and any change of a relation conflicts with all reads of that relation.
 const maxHistory = 64 * limit.MiB
 
 // history has the row versions that were ordered after the oldest snapshot of an open transaction. While no transaction has a snapshot,
@@ -25,15 +25,15 @@ type history struct {
 	readers []*Tx
 	// versions are in the order of the log, and are never changed: a copy of the slice may be read without the mutex.
 	versions []pastVersion
-	dropped  int // how many versions came before the first one
+	dropped  int // how many versions have been removed from the front of the slice
 	bytes    limit.Bytes
 	latest   map[Resource]log.Position
-	// from is the Position after which versions is complete, apart from the relations in untracked.
+	// from is the Position after which the slice versions has every change, except for changes of the relations in the map untracked.
 	from log.Position
 	// began is the last append before the recording of versions started, or nil.
 	began *log.Ticket
-	// untracked has the last change of each relation whose changed rows the sequencer does not know, such as a change of a raw topic, by a
-	// transaction that has spilled to disk, or by the ON DELETE CASCADE of a produced record.
+	// untracked has, for each relation, the Position of the last write whose individual rows are not recorded. Examples are a write to a
+	// topic without a schema, a transaction that has spilled to disk, and an ON DELETE CASCADE caused by a produced record.
 	untracked map[delta.RelationID]log.Position
 }
 
@@ -53,26 +53,29 @@ func (v *pastVersion) size() limit.Bytes {
 // snapshot is the state that a REPEATABLE READ or SERIALIZABLE transaction reads.
 type snapshot struct {
 	rows heap.Reader // nil until it is taken
-	// at is the snapshot's Position, or a lower bound of it until it is taken. watching says that the transaction is among the history's
-	// readers. The sequencer's mutex guards both.
+	// at is the snapshot's Position. Until the snapshot is taken, it is a lower bound of that Position. watching says that the transaction
+	// is listed in history.readers. The sequencer's mutex guards both fields.
 	at       log.Position
 	watching bool
 }
 
-// WatchWrites starts the history for a transaction that is about to take its snapshot. That snapshot must include everything that is durable
-// when WatchWrites returns.
+// WatchWrites makes the sequencer record all later row versions, so that the transaction can detect conflicts with its snapshot. It must be
+// called before the snapshot is taken. The snapshot must then include everything that is durable when WatchWrites returns.
 func (tx *Tx) WatchWrites(ctx context.Context) error {
 	s := tx.seq
 	s.mu.Lock()
 	began := tx.joinHistory()
 	s.mu.Unlock()
-	if began != nil && began.Wait(ctx) != nil { // an append that failed has changed nothing
+	// The last append before the recording began must be durable, so that the snapshot includes it. If that append has failed, it has
+	// changed nothing, so only a cancellation is an error.
+	if began != nil && began.Wait(ctx) != nil {
 		return context.Cause(ctx)
 	}
 	return nil
 }
 
-// joinHistory makes tx a reader of the history, and returns the append after which the history begins. The caller holds the sequencer's mutex.
+// joinHistory registers tx as a transaction for which row versions must be recorded. It returns the last append from before the recording
+// began, or nil. The caller holds the sequencer's mutex.
 func (tx *Tx) joinHistory() *log.Ticket {
 	s, h := tx.seq, &tx.seq.mu.history
 	if len(h.readers) == 0 {
@@ -88,7 +91,8 @@ func (tx *Tx) joinHistory() *log.Ticket {
 	return h.began
 }
 
-// SetSnapshot fixes the state that the transaction reads. tables must stay open until it has ended.
+// SetSnapshot sets the snapshot that the transaction reads: the rows in tables, which are as of the Position at. The reader must stay open
+// until the transaction has ended.
 func (tx *Tx) SetSnapshot(at log.Position, tables heap.Reader) {
 	tx.seq.mu.Lock()
 	defer tx.seq.mu.Unlock()
@@ -121,7 +125,7 @@ func (h *history) add(res Resource, encoded []byte, at log.Position) {
 	}
 }
 
-// addUntracked notes a change of unknown rows of a relation.
+// addUntracked records that an append has changed a relation without listing the changed rows, so any row of the relation may have changed.
 func (h *history) addUntracked(rel delta.RelationID, at log.Position) {
 	if len(h.readers) > 0 {
 		h.untracked[rel] = at
@@ -141,7 +145,8 @@ func (h *history) dropFirst() {
 	h.bytes -= v.size()
 }
 
-// prune drops the versions that every snapshot includes. Future snapshots are at or after applied.
+// prune drops the row versions that all present and future snapshots include, since those versions cannot cause a conflict. The argument is
+// the Position that the tables have reached, and no future snapshot is older.
 func (h *history) prune(applied log.Position) {
 	if len(h.versions) == 0 {
 		return
@@ -180,7 +185,8 @@ func (s *Sequencer) noteRowVersion(p *pendingRow) {
 	s.mu.history.add(p.res, p.row, p.ticket.Position)
 }
 
-// noteUntrackedWrite notes a change of rows of a relation that are not known one by one. The caller holds mu.
+// noteUntrackedWrite records that the append at a Position has changed a relation, where the individual changed rows are not known. Conflict
+// checks must then assume that any row has changed. The caller holds mu.
 func (s *Sequencer) noteUntrackedWrite(rel delta.RelationID, at log.Position) {
 	s.mu.lastWrite[rel] = at
 	s.mu.history.addUntracked(rel, at)

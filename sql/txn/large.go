@@ -17,11 +17,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A large transaction is one whose write buffer has moved to disk. It does not fit into one append, so it commits as a log.Bulk: its records
-// are written piece by piece, and take effect together with a last append that has its definitions.
+// This file commits large transactions, whose write buffer has spilled to disk. Such a transaction does not fit into one append, so it
+// commits as a log.Bulk. Its records are written in several parts, and take effect together with a final append, which also has its catalog
+// records. If the transaction creates a table, the table's topic must exist before those parts are written, so it is created early under a
+// temporary name.
 
-// Committed is the attachment of a large transaction's append: the rows in its write buffer, so that the applier need not decode the log. It
-// can be read until the append is applied.
+// Committed gives the applier the rows in a large transaction's write buffer, so that it need not decode them from the log. It is attached
+// to the transaction's final append, and can be read until that append is applied.
 type Committed = buffer.Sorted
 
 // Large reports whether the transaction has changes on disk, in which case its commit may take long.
@@ -48,12 +50,15 @@ func (tx *Tx) commitLarge(ctx context.Context, now time.Time) (log.Position, err
 	return tx.awaitCommit(ctx, t)
 }
 
+// appendLarge writes the records of a transaction that has spilled to disk, and submits its commit. Meanwhile another goroutine sorts the
+// rows by key for the applier.
 func (tx *Tx) appendLarge(ctx context.Context, rows *Committed, now time.Time) (*log.Ticket, error) {
 	k, err := tx.seq.o.Log.BeginBulk(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = k.Abort(context.WithoutCancel(ctx)) }()
+	// Until this function returns, it counts as long CPU-bound work, during which other requests may get spare threads.
 	defer workers.BeginLong()()
 	var sorting sync.WaitGroup
 	var sortErr error
@@ -89,7 +94,8 @@ func (tx *Tx) commitBulk(ctx context.Context, k log.Bulk, rows *Committed, now t
 const loadingPrefix = "__loading-"
 
 // makeTopics creates the topics of the transaction's new tables under temporary names, so that their records can be written before the
-// commit. The commit gives them their real names. Version 0 of a catalog object is such a topic without a definition.
+// commit. The commit gives them their real names. The catalog records that create these topics have version 0, which stands for a topic
+// whose table is not defined yet.
 func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error) {
 	for _, r := range tx.catalogRecords {
 		if r.Topic == nil || r.Topic.Dropped {
@@ -115,7 +121,9 @@ func (tx *Tx) makeTopics(ctx context.Context) (made []*catalog.Record, err error
 	if err := tx.names.acquire(ctx); err != nil {
 		return nil, err
 	}
-	if tx.seq.o.Log.Shared() == nil { // Otherwise the real names are in use from here on, because Kafka cannot rename a topic.
+	// On the local log, the real names stay free until the commit, so topic creation need not be blocked meanwhile. An external Kafka
+	// cluster cannot rename a topic, so there the real names are in use from here on and the block stays.
+	if tx.seq.o.Log.Shared() == nil {
 		defer tx.names.release()
 	}
 	return made, tx.seq.appendCatalog(ctx, made)
@@ -143,8 +151,8 @@ func (s *Sequencer) appendCatalog(ctx context.Context, records []*catalog.Record
 	return err
 }
 
-// Recover removes the topics of tables whose large transactions the last run of the program did not finish. It comes before the first
-// transaction.
+// Recover drops the temporary topics that large transactions had created for their new tables and left behind when the server stopped. It
+// must be called before the first transaction.
 func (s *Sequencer) Recover(ctx context.Context) error {
 	var left []*catalog.Record
 	for _, t := range s.o.Log.Topics() {

@@ -12,20 +12,21 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Load is the fast path for inserting many new rows, as COPY does. It checks a whole batch of keys at once against the transaction's own
-// changes, the locks and unapplied commits of others, and the stored rows (the heap). It keeps the row locks in the write buffer instead of
-// the lock table (bufferedlocks.go). If any key is in use, it refuses the batch, and the caller inserts the rows one by one.
+// This file has Tx.Load, the fast path for inserting many new rows, as COPY does. It checks a whole batch of keys at once in three places:
+// the transaction's own changes, the locks and unapplied commits of other transactions, and the stored rows. It keeps the row locks in the
+// write buffer instead of the lock table (bufferedlocks.go). If any key is in use, it refuses the batch, and the caller inserts the rows one
+// by one.
 
-// keySet is the keys of a batch of new rows in a table's primary key, or in one of its unique indexes.
+// keySet holds the keys that a batch of new rows has in one index of a table: the primary key or a unique index.
 type keySet struct {
 	id      delta.RelationID
 	isIndex bool
-	keys    [][]byte // by row; nil if the row has no entry
-	sorted  [][]byte // not empty
+	keys    [][]byte // one for each row, or nil for a row that has no entry in the index
+	sorted  [][]byte // the non-nil keys in ascending order; there is at least one
 }
 
-// newKeys returns the rows' primary keys, followed by their entries in each unique index among indexes. A stream has none. distinct is false
-// when two rows collide.
+// newKeys returns one keySet with the rows' primary keys, followed by one for each unique index in which the rows have entries. It returns
+// none for a relation without a primary key. distinct is false if two rows have the same key in any set.
 func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets []keySet, distinct bool) {
 	if !rel.Keyed() {
 		return nil, true
@@ -104,7 +105,8 @@ func (tx *Tx) anyUsed(sets []keySet) (bool, error) {
 	return false, nil
 }
 
-// lockAll locks keys that are new to the write buffer, unless one of them is already locked or has a change that is not applied yet.
+// lockAll locks all keys of a bulk insert and keeps the locks in the write buffer, which must not have those keys yet. It locks nothing and
+// returns false if a key is already locked or may have an unapplied change.
 func (tx *Tx) lockAll(sets []keySet) bool {
 	s := tx.seq
 	s.lockAndIndex(sets[0].id)
@@ -153,8 +155,8 @@ func (tx *Tx) anyStored(sets []keySet) (found bool, err error) {
 	return found, err
 }
 
-// A bulk insert moves to disk at 1/loadSpillDivisor of Options.Spill, because more rows are likely to follow, and a large commit handles them
-// faster.
+// loadSpillDivisor makes a bulk insert spill to disk early, at Options.Spill / loadSpillDivisor bytes. More rows are likely to follow, and
+// the commit path for spilled transactions handles them faster.
 const loadSpillDivisor = 4
 
 // InsertAll is Load with all indexes of the relation.
@@ -162,9 +164,12 @@ func (tx *Tx) InsertAll(rel *catalog.Relation, rs []row.Row) (ok bool, err error
 	return tx.Load(rel, rel.Indexes, rs)
 }
 
-// Load inserts rows without an entry in the lock table for each. It claims their entries in the unique indexes among indexes, and keeps no
-// reference to rs. It takes all rows or none (ok is false): their keys and entries must be distinct, new to the transaction, and neither
-// taken nor locked. The caller inserts refused rows one by one, which waits or fails as each row demands.
+// Load inserts a batch of rows without adding an entry to the lock table for each row. It also reserves their values in the unique indexes
+// among the given indexes. It keeps no reference to rs.
+//
+// Load inserts all rows or none. ok is false if a primary key or a unique value occurs twice in the batch, already exists, is locked, or was
+// used earlier in the transaction. It is also false for a temporary table, for a keyed stream, and after an erasure in the transaction. The
+// caller then inserts the rows one by one, so that each row waits or fails by itself.
 func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (ok bool, err error) {
 	if len(rs) == 0 || rel.Temporary() || rel.Events != nil || tx.erases {
 		return false, nil
@@ -200,7 +205,8 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 
 // lockNewKeys locks the keys and unique values of a table's new rows, and reports whether all are free.
 func (tx *Tx) lockNewKeys(sets []keySet) (free bool, err error) {
-	if slices.ContainsFunc(tx.taken.list, takenLock.isRow) { // The buffer lists its locks by savepoint, so older locks move there first.
+	// The write buffer lists its locks in the order of savepoints, so the older row locks must move there before the new ones.
+	if slices.ContainsFunc(tx.taken.list, takenLock.isRow) {
 		if err := tx.bufferLocks(); err != nil {
 			return false, err
 		}

@@ -83,7 +83,8 @@ func (s *Sequencer) Waiting(p *LockOwner) (_ ReportedLock, waits bool) {
 	return s.mu.locks.reportWait(p.waiter), true
 }
 
-// reportHeld appends the locks that tx holds. It reads tx.party only if there are any, because Tx.WithOwner sets that field without the mutex.
+// reportHeld appends the locks that tx holds to list. It reads the owner, tx.party, only if tx holds a lock. Before the first lock,
+// Tx.WithOwner may be setting that field without the mutex.
 func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
 	held, rows := map[Resource]modes{}, slices.Contains(t.buffering, tx)
 	tx.fastPath.Lock()

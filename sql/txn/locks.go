@@ -10,21 +10,23 @@ import (
 // This file is the lock table: who holds which lock, and granting and releasing. wait.go has the queues and deadlock detection, and modes.go
 // the conflicts between modes. The sequencer's mutex guards all of it.
 
-// Resource is what a lock is on: a row by its relation and heap key, or an entry of a unique index by the index's id
-// and the entry's key. A whole relation (DDL, LOCK TABLE) has the empty key.
+// Resource identifies what is locked. For a row, it has the relation's id and the encoded primary key. For an entry of a unique index, it
+// has the index's id and the encoded entry. For a whole relation (DDL, LOCK TABLE), Key is empty.
 type Resource struct {
 	ID  delta.RelationID
 	Key string
 }
 
-// isRow reports whether the resource is a row or an index entry. All other resources have a fair queue.
+// isRow reports whether the resource is a row or an index entry. Requests for such a lock may overtake earlier waiters, while requests for
+// any other resource queue in order.
 func (r Resource) isRow() bool { return r.Key != "" && r.ID < definitionSpace }
 
 // lockTable has the holders and waiters of each locked resource. As in PostgreSQL, a row lock is granted as soon as no holder conflicts with
 // it, and any other request also queues behind the earlier requests that conflict with it.
 type lockTable struct {
 	locks resourceMap[*lock]
-	// buffering are the transactions that keep row locks in their write buffers (bufferedlocks.go).
+	// buffering lists the transactions that keep row locks in their own write buffers instead of this table (bufferedlocks.go). A request
+	// for a row lock must check those buffers too.
 	buffering []*Tx
 }
 
@@ -84,7 +86,8 @@ func (t *lockTable) lockOf(res Resource) *lock {
 	return l
 }
 
-// tryAcquire grants a lock unless h has to wait for it. added are the modes that h does not hold yet.
+// tryAcquire grants the request h for a lock on res, unless the request would have to wait. added has the requested modes that the
+// transaction did not hold before.
 func (t *lockTable) tryAcquire(h holder, res Resource) (added modes, granted bool) {
 	t.importBufferedLocks(res, h.tx)
 	l := t.lockOf(res)
@@ -133,7 +136,7 @@ func (t *lockTable) releaseModes(tx *Tx, res Resource, released modes) {
 	}
 	if l.holders[i].modes &^= released; l.holders[i].modes == 0 {
 		l.holders = slices.Delete(l.holders, i, i+1)
-		at := len(tx.held) - 1 // it is mostly the newest lock
+		at := len(tx.held) - 1 // The search goes backward, because the released lock is usually the newest.
 		for tx.held[at] != res {
 			at--
 		}
@@ -151,8 +154,8 @@ func (t *lockTable) holders(res Resource) []holder {
 	return nil
 }
 
-// importBufferedLocks copies the locks on a row that transactions keep in their write buffers into the lock table, so that a request sees them. It skips
-// those of requester.
+// importBufferedLocks copies into the lock table any locks on the row res that transactions keep in their own write buffers, so that a new
+// request sees the conflict. It skips the transaction requester, which may be nil.
 func (t *lockTable) importBufferedLocks(res Resource, requester *Tx) {
 	for _, tx := range t.buffering {
 		if tx == requester || !res.isRow() {
@@ -160,7 +163,7 @@ func (t *lockTable) importBufferedLocks(res Resource, requester *Tx) {
 		}
 		held, err := tx.bufferedModes(res)
 		if err != nil {
-			tx.diskErr = err // its locks are unknown now, so it must not commit
+			tx.diskErr = err // The transaction's locks are unknown now, so it must not commit.
 		}
 		if held != 0 {
 			t.lockOf(res).grant(holder{tx, held}, res)
@@ -174,7 +177,7 @@ type heldLock struct {
 	modes modes
 }
 
-// locksInMemory lists the locks of rows and entries that tx holds.
+// locksInMemory lists the locks on rows and index entries that tx holds in the lock table.
 func (tx *Tx) locksInMemory() []heldLock {
 	s := tx.seq
 	s.mu.Lock()
@@ -210,8 +213,8 @@ func (tx *Tx) dropFromMemory(list []heldLock) {
 			t.locks.delete(have.Resource)
 		}
 	}
-	// Another transaction may have copied a lock back into the lock table (importBufferedLocks) since the list was made. That lock stays in tx.held, so
-	// that it is released later.
+	// A lock is removed from tx.held only if tx is no longer its holder in the lock table. Another transaction may have copied a lock from
+	// the write buffer back into the table (importBufferedLocks), and that copy must be released later.
 	tx.held = slices.DeleteFunc(tx.held, func(res Resource) bool {
 		l := t.locks.at(res)
 		return l == nil || !slices.ContainsFunc(l.holders, func(h holder) bool { return h.tx == tx })

@@ -11,7 +11,7 @@ type LockMark int
 type takenLocks struct {
 	list []takenLock
 	last LockMark // the newest mark
-	open int      // how many marks have not been forgotten
+	open int      // how many marks are in use: made by MarkLocks and not ended by ForgetMark
 }
 
 type takenLock struct {
@@ -19,14 +19,15 @@ type takenLock struct {
 	after LockMark
 }
 
-// MarkLocks returns the present point, back to which ReleaseLocks can release locks. The caller ends it with ForgetMark.
+// MarkLocks returns a mark for the current point in the transaction. ReleaseLocks can later release the locks that were taken after it. The
+// caller must call ForgetMark when it no longer needs the mark.
 func (tx *Tx) MarkLocks() LockMark {
 	tx.taken.last++
 	tx.taken.open++
 	return tx.taken.last
 }
 
-// ForgetMark ends the newest LockMark of MarkLocks. The locks taken since stay held.
+// ForgetMark discards the newest mark that MarkLocks has returned. The locks taken after that mark stay held.
 func (tx *Tx) ForgetMark() {
 	tx.taken.open--
 	if tx.taken.open == 0 {
@@ -48,7 +49,8 @@ func (tx *Tx) noteTaken(res Resource, added modes) {
 	}
 }
 
-// ReleaseLocks releases what was locked after MarkLocks returned since. The transaction must have no change left that needs those locks.
+// ReleaseLocks releases the locks that were taken after the given mark. The caller must ensure that no change made under those locks is
+// committed.
 func (tx *Tx) ReleaseLocks(since LockMark) {
 	var inLockTable []heldLock
 	if tx.buffered != nil {
@@ -67,7 +69,8 @@ func (tx *Tx) ReleaseLocks(since LockMark) {
 	}
 }
 
-// unlock releases some modes of a lock. The modes that were moved to the write buffer were taken earlier, and stay.
+// unlock releases the modes l.modes of a lock. It keeps any of them that the write buffer also records for the row, because the transaction
+// took those earlier.
 func (tx *Tx) unlock(l heldLock) {
 	tx.lastLocked = lastLocked{}
 	if l.isRow() && tx.buffered != nil {

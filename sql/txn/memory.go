@@ -13,8 +13,8 @@ import (
 // This file bounds the memory of a transaction. When its row locks become many, they move from the lock table, which all transactions
 // share, into its own write buffer. When the write buffer grows too large, it spills to disk.
 
-// A transaction below 1/minSpillDivisor of Options.Spill stays in memory even when the pool is short, because on disk it would need about as much
-// memory for buffers.
+// A transaction that is smaller than Options.Spill / minSpillDivisor does not spill even when the server is short of memory, because its
+// file buffers would need about as much memory.
 const minSpillDivisor = 8
 
 // A commit of more than SlowRows rows or SlowBytes takes tens of milliseconds to apply, so it is applied in the background.
@@ -31,8 +31,8 @@ func (tx *Tx) limitLocks() error {
 	return tx.bufferLocks()
 }
 
-// limitMemory moves the changes to disk when their memory reaches maxBytes, or when the pool that transactions share with queries is short. A
-// transaction that cannot spill fails with 53200 when the pool is short.
+// limitMemory spills the transaction's changes to disk when they take maxBytes, or earlier if the memory pool that transactions share with
+// queries is running out. In the latter case, a transaction that cannot spill fails with 53200.
 func (tx *Tx) limitMemory(maxBytes limit.Bytes) error {
 	size := tx.changes.Memory()
 	short := tx.memory.SetWork(size) && size >= tx.seq.o.Spill/minSpillDivisor
@@ -50,7 +50,8 @@ func (tx *Tx) limitMemory(maxBytes limit.Bytes) error {
 // maySpill reports whether the transaction's changes may go to disk.
 func (tx *Tx) maySpill() bool { return tx.seq.o.Space != nil && !tx.writesTemporary }
 
-// spill moves the write buffer and the row locks to disk. A full disk loses nothing, so a rollback to a savepoint may follow.
+// spill moves the write buffer and the row locks to disk. If it fails because the disk is full, no change is lost, so the transaction can
+// still roll back to a savepoint.
 func (tx *Tx) spill() error {
 	workers.NoteLong()
 	if err := tx.bufferLocks(); err != nil {
@@ -62,7 +63,8 @@ func (tx *Tx) spill() error {
 	return tx.buffered.taken.Spill()
 }
 
-// noSpace serves the buffers of a Sequencer without a Space, which never spill.
+// noSpace stands in for Options.Space when that is nil. Transactions then never spill to disk, so an attempt to write a file is an internal
+// error.
 var noSpace = spill.Refusing(func() error { return errs.New(errs.Internal, "a transaction has no space for temporary files") })
 
 func (s *Sequencer) space() *spill.Space { return cmp.Or(s.o.Space, noSpace) }

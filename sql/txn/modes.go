@@ -5,8 +5,9 @@ import "github.com/miracledb/miracledb/sql/plan"
 // Mode is how a resource is locked: a row by the strengths of plan.LockStrength, a whole relation or an advisory key by the modes below.
 type Mode uint8
 
-// The modes of relations, weakest first (PostgreSQL 13.3.1). Statements take the first three implicitly, and those never conflict with each
-// other. They are numbered after the strengths of row locks, so that one bit set (modes) can hold both kinds.
+// These are the lock modes of whole relations, weakest first, as in section 13.3.1 of PostgreSQL's manual. Statements take the first three
+// implicitly, and those never conflict with each other. Their numbers follow those of the row lock strengths, so that one bit set (the type
+// modes) can hold both kinds.
 const (
 	AccessShare Mode = iota + Mode(plan.ForUpdate) + 1
 	RowShare

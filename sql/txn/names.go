@@ -2,20 +2,20 @@ package txn
 
 import "context"
 
-// The creation of a topic takes no SQL lock, so a new topic could take a name that a transaction is about to define. A commit with catalog
-// records therefore claims its names: it blocks the creation of topics, checks that the names are free, and lifts the block when the
-// catalog has them. Every other commit with definitions needs the same block, so a transaction must not hold it while it waits for other
-// work or writes its rows.
+// The creation of a Kafka topic takes no SQL lock, so a new topic could take the name of a relation that a transaction is about to create. A
+// commit with DDL therefore claims its names: it blocks the creation of topics, checks that the names are free, and lifts the block once the
+// catalog has them. Only one commit can hold the block at a time, so a transaction must not hold it while it waits for other work or writes
+// its rows.
 
-// ClaimNamesWith sets the function that blocks the creation of topics until release is called, and that fails if one of the transaction's
-// names is taken. Commit may call the function more than once.
+// ClaimNamesWith sets the function with which Commit reserves the names of the transaction's new relations. That function must fail if a
+// name is taken, and otherwise block the creation of topics until its release function is called. Commit may call it more than once.
 func (tx *Tx) ClaimNamesWith(claim func(context.Context) (release func(), err error)) {
 	tx.names.claim = claim
 }
 
 type nameClaim struct {
 	claim func(context.Context) (release func(), err error)
-	// end is nil unless the names are claimed.
+	// end releases the claimed names. It is nil while they are not claimed.
 	end func()
 }
 

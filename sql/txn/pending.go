@@ -19,14 +19,15 @@ import (
 //   - A query must see every acknowledged commit, and a small commit is acknowledged before it is applied. So a query reads the pending
 //     version (Acknowledged), or waits (AwaitAcknowledged).
 
-// A commit is acknowledged early, before the heap has it, only within these limits. They bound the memory of the rows that wait to be
-// applied, and the time that a scan waits for the heap.
+// A commit may be acknowledged as soon as it is durable, before it is applied to the tables, but only within these limits. They bound the
+// memory of the unapplied rows, and the time that a scan waits for them to be applied.
 const (
-	maxEarlyAckBytes = 64 << 10 // of one transaction, by Tx.Size
-	maxEarlyAckLag   = 2048     // appends by which the commit may be ahead of the heap
+	maxEarlyAckBytes = 64 << 10 // the greatest Tx.Size of such a commit
+	maxEarlyAckLag   = 2048     // the most appends by which the commit may be ahead of the applier
 )
 
-// pendingRow is one version of a row, or of a unique index's entry, that is ordered and not yet in the heap.
+// pendingRow is one version of a row, or of an entry of a unique index, whose append has a Position in the log but is not applied to the
+// tables yet.
 type pendingRow struct {
 	res    Resource
 	row    []byte // nil for a deleted row
@@ -39,10 +40,12 @@ type pendingRow struct {
 	dropped bool
 }
 
-// hasFailed reports whether the append has failed. The log gives its Position to a later append.
+// hasFailed reports whether the append that wrote this version has failed. Positions cannot tell that, because the log reuses the Position
+// of a failed append.
 func (p *pendingRow) hasFailed() bool { return log.Failed(p.ticket) != nil }
 
-// newestValid returns the newest version, from p back, that is still pending and whose append has not failed, or nil.
+// newestValid follows the chain of versions from p to older ones. It returns the first that is still unapplied and whose append has not
+// failed, or nil. p may be nil.
 func (p *pendingRow) newestValid() *pendingRow {
 	for ; p != nil && !p.dropped; p = p.older {
 		if !p.hasFailed() {
@@ -107,9 +110,9 @@ func (tx *Tx) Newest(ctx context.Context, rel delta.RelationID, key []byte) (enc
 	return tx.newest(ctx, Resource{rel, string(key)}, tx.seq.o.Rows.Get)
 }
 
-// newest returns the newest version of res. That is its version in memory if one waits to be applied, and otherwise the stored version,
-// which the function applied reads. If only the applier can tell the value (pendingRow.valueUnknown), newest first waits for the applier. It
-// ignores a further such version that was submitted during the wait.
+// newest returns the newest version of a row or an index entry. It prefers an unapplied version in memory, and otherwise reads the stored
+// one with the function applied. If an unapplied version's value is unknown (pendingRow.valueUnknown), it first waits for the applier. It
+// waits only once, and reads the stored version if another unknown version has been submitted meanwhile.
 func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.RelationID, []byte) ([]byte, bool, error)) ([]byte, bool, error) {
 	if tx.Truncated(res.ID) {
 		return nil, false, nil
@@ -132,7 +135,8 @@ func (tx *Tx) newest(ctx context.Context, res Resource, applied func(delta.Relat
 	return applied(res.ID, []byte(res.Key))
 }
 
-// addDependency notes an append without which tx must not commit. A full disk may still refuse that append and accept a later one.
+// addDependency records that tx has used rows of the append t, and so must fail if t fails. The order of the log does not ensure that,
+// because a full disk may refuse t and accept a later append.
 func (tx *Tx) addDependency(t *log.Ticket) {
 	select {
 	case <-t.Done():
@@ -156,9 +160,11 @@ func (tx *Tx) awaitDependencies(ctx context.Context) error {
 	return nil
 }
 
-// AwaitSeen waits until all commits whose rows the transaction has seen under its locks are durable. A commit releases its locks earlier,
-// and may still fail; AwaitSeen then fails with 40001. It must be called before a client gets a result that depends on such a row, as when
-// a row is skipped, unless the transaction's own append confirms that result.
+// AwaitSeen waits until the commits whose rows the transaction has read under its locks are durable. A commit releases its locks before it
+// is durable and may still fail, in which case AwaitSeen fails with 40001.
+//
+// It must be called before a client gets a result that depends on such a row, such as an insert that is skipped because the row exists. The
+// call is not needed if the transaction's own append confirms the result, since that append fails if those commits do.
 func (tx *Tx) AwaitSeen(ctx context.Context) error {
 	err := tx.awaitDependencies(ctx)
 	switch {
@@ -182,15 +188,17 @@ func (s *Sequencer) tryEarlyAck(tx *Tx, pos log.Position) bool {
 	for r := range tx.Relations() {
 		if s.o.Catalog.Current().IsReadByView(r.ID) {
 			tx.party.lastViewInputCommit = pos
-			// Other sessions read a materialized view without waiting for this commit, so it is applied at once to keep the view fresh.
+			// Other sessions read a materialized view without waiting for this commit. To keep the view fresh, the applier is asked to apply
+			// the commit at once instead of batching it with later ones.
 			s.o.Hurry()
 		}
 	}
 	return true
 }
 
-// setBarrier notes an append that takes long to apply, or whose effects the sequencer does not fully know. Until it is applied, every new
-// commit waits for the applier before it is acknowledged, so that no reader has to wait behind it. The caller holds mu.
+// setBarrier records that the append at pos takes long to apply, or has effects that only the applier can determine. Until that append is
+// applied, new commits are acknowledged only once they are applied too. A query must see all acknowledged commits, so it would otherwise
+// have to wait for the slow append. The caller holds mu.
 func (s *Sequencer) setBarrier(pos log.Position) {
 	s.mu.barrier = pos
 	if s.o.Hurry != nil {
@@ -198,7 +206,7 @@ func (s *Sequencer) setBarrier(pos log.Position) {
 	}
 }
 
-// Behind reports whether the heap may lack an acknowledged commit.
+// Behind reports whether some commit may have been acknowledged to its client but not yet applied to the tables' storage.
 func (s *Sequencer) Behind() bool { return s.heapIsBehind.Load() }
 
 // AwaitAcknowledged waits until the heap has every acknowledged commit that changed one of the tables, or any table if none is given. Callers
@@ -229,17 +237,21 @@ func minPosition(a, b log.Position) log.Position {
 	return a
 }
 
-// Acknowledged returns a row's newest durable version if the heap may lack it. encoded is nil for a deleted row. When pending is false, the
-// heap has every acknowledged change of the row.
+// Acknowledged lets a read by primary key see a commit that is durable but not yet applied to the heap, which stores the tables. If pending
+// is true, encoded is the row's newest durable version, or nil for a deleted row. If pending is false, the heap has every acknowledged
+// change of the row, and the caller must read it there.
 func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, key []byte) (encoded []byte, pending bool, err error) {
-	if table.Events != nil { // a pending event lacks its offset and position
+	// An event in memory lacks the columns with its offset and position, so the reader must wait until it is applied.
+	if table.Events != nil {
 		return nil, false, s.AwaitAcknowledged(ctx, table)
 	}
 	if !s.heapIsBehind.Load() {
 		return nil, false, nil
 	}
 	s.mu.Lock()
-	if s.mu.lastAppend.Position != s.mu.lastEarlyAck || s.mu.applied.Less(s.mu.barrier) { // the heap may get rows that are newer than the pending ones
+	// An append that is not acknowledged early may be under way, so the heap may get a version of the row that is newer than the one in
+	// memory. The reader must then use the heap.
+	if s.mu.lastAppend.Position != s.mu.lastEarlyAck || s.mu.applied.Less(s.mu.barrier) {
 		s.mu.Unlock()
 		return nil, false, s.AwaitAcknowledged(ctx, table)
 	}
@@ -248,7 +260,9 @@ func (s *Sequencer) Acknowledged(ctx context.Context, table *catalog.Relation, k
 	if p == nil {
 		return nil, false, nil
 	}
-	end := s.o.Log.End() // read first: an append is marked as refused before the end passes its Position
+	// The end of the log is read before the versions are checked for failure. A failed append is marked as such before the end passes its
+	// Position, so it cannot be mistaken for a durable one.
+	end := s.o.Log.End()
 	for p = p.newestValid(); p != nil; p = p.older.newestValid() {
 		if !end.Less(p.ticket.Position) {
 			return p.row, true, nil

@@ -11,17 +11,20 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 )
 
-// Beyond these limits a commit stops searching, and fails as if a record had conflicted with its reads.
+// A SERIALIZABLE commit searches the log for produced records that conflict with its reads. Beyond these limits it stops searching, and
+// fails as if it had found a conflict.
 const (
 	// maxScannedBytes bounds the bytes of the log that a commit searches for produced records.
 	maxScannedBytes = 256 * limit.MiB
-	// maxKafkaCommitOffsets bounds the offsets of a Kafka transaction that checkLast reads while all other appends wait.
+	// maxKafkaCommitOffsets bounds the number of offsets that a Kafka transaction may span for checkLast to read its records. All other
+	// appends wait during that read.
 	maxKafkaCommitOffsets = 10_000
 )
 
-// producedCheck compares the reads of a SERIALIZABLE transaction with the records that clients have produced since its snapshot into
-// streams without a key and into raw topics. Such records bypass the sequencer and its history, so the check finds them in the log, and
-// producers pay nothing for it.
+// producedCheck finds conflicts between the reads of a SERIALIZABLE transaction and records that clients have produced since its snapshot.
+// It covers streams without a key and topics without a schema. Their records bypass the sequencer, so the check searches the log for them,
+// and producers pay nothing for it. Most of the search happens before the commit is submitted (checkDurable), and the rest while the log
+// orders it (checkLast).
 type producedCheck struct {
 	seq     *Sequencer
 	reads   map[log.TopicID]*readSet
@@ -30,7 +33,8 @@ type producedCheck struct {
 	scanned limit.Bytes
 }
 
-// checkProduced checks the records that are durable now. It returns the log.Append.Check for later records, or nil if none can conflict.
+// checkProduced fails with 40001 if a durable record from a Kafka producer conflicts with the reads of a SERIALIZABLE transaction. It
+// returns a function for log.Append.Check, which checks the records that arrive later. The function is nil if no such record can conflict.
 func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error) {
 	var c *producedCheck
 	var topics []log.TopicID
@@ -59,7 +63,8 @@ func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error
 	if end := c.seq.o.Log.End(); !c.mayHaveGrown() {
 		c.checked = end
 	}
-	// All other appends wait during checkLast. A second pass over what has arrived during the first leaves it little to do.
+	// The final check, checkLast, blocks all other appends, so it should have little left to do. A second pass therefore checks the records
+	// that have arrived during the first.
 	for range 2 {
 		if err := c.checkDurable(ctx); err != nil {
 			return nil, err
@@ -108,13 +113,16 @@ func (c *producedCheck) checkDurable(ctx context.Context) error {
 	return nil
 }
 
-// checkLast is the log.Append.Check of the commit. While the log assigns the commit's Position, it checks the remaining durable appends and
-// pending, which are not durable yet.
+// checkLast is the last check of a SERIALIZABLE commit against produced records. The log calls it (log.Append.Check) while it assigns the
+// commit's Position. It checks the durable appends that are still unchecked, and then the appends in the argument pending, which are not
+// durable yet.
 func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) error {
 	err := c.checkDurable(ctx)
 	for i := 0; err == nil && i < len(pending); i++ {
 		if e := pending[i]; e.Txn == 0 && c.checked.Less(e.Position) { // Only SQL's commits have a Txn.
-			e.Commits = nil // checkKafkaCommit reads their records, which may not be durable either
+			// The records of the Kafka transactions that e commits may not be durable yet, so checkKafkaCommit checks them instead of
+			// checkAppend.
+			e.Commits = nil
 			err = c.checkAppend(ctx, &e)
 			for _, b := range e.Batches {
 				if err == nil {
@@ -126,9 +134,11 @@ func (c *producedCheck) checkLast(ctx context.Context, pending []log.Entry) erro
 	return err
 }
 
-// checkKafkaCommit checks the records of the Kafka transaction that a pending batch commits, if any. earlier are the pending appends before the batch.
+// checkKafkaCommit does nothing unless b is the commit marker of a Kafka transaction. It then checks that transaction's records against the
+// reads. Its durable records are read from the log, and the others are found in earlier, which has the preceding appends that are not
+// durable yet.
 func (c *producedCheck) checkKafkaCommit(ctx context.Context, b log.PartitionBatch, earlier []log.Entry) error {
-	header, _ := record.ParseHeader(b.Batch) // the log has parsed it
+	header, _ := record.ParseHeader(b.Batch) // The log has already parsed this header without an error.
 	txn, commits, _ := record.Marker(header, b.Partition)
 	if !commits || !c.wasRead(b.Partition.Topic) {
 		return nil
@@ -179,7 +189,8 @@ func (c *producedCheck) checkBatch(b log.PartitionBatch) (err error) {
 		}
 	}
 	decoded, err := c.codecs[topic].DecodeWithin(b.Batch, ingest.Place{Topic: topic, Partition: b.Partition.Index}, minBatchMemory)
-	// After a concurrent definition, the applier may read the records differently.
+	// If the relation was altered after the transaction read it, the applier may decode the records differently, so they count as a
+	// conflict.
 	redefined := set.rel.Version < c.seq.o.Catalog.Current().Version(set.rel.ID)
 	wasRead := func(change ingest.RecordChange) bool { return set.covers(change.Row) }
 	if err != nil || redefined || slices.ContainsFunc(decoded.Changes, wasRead) {

@@ -11,14 +11,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A produced record takes no lock, so a table lock does not keep it out. A transaction that checks or rewrites all rows of a table needs the
-// table to stay unchanged, and therefore holds its producers back, with the lock mode blockProducers. Their batches are neither appended nor
-// acknowledged until the transaction has ended, and so follow its definitions in the log. If the transaction is idle for Options.ProducerTimeout,
-// the batch goes first and the transaction fails. On an external Kafka cluster (log.SharedLog) the batch always goes first.
+// A record from a Kafka producer takes no lock, so a table lock does not keep it out. A transaction that checks or rewrites all rows of a
+// table needs the table to stay unchanged, and therefore blocks the table's producers with the special lock mode blockProducers. Their
+// batches are neither appended nor acknowledged until the transaction has ended, so they follow its DDL in the log. If the transaction is
+// idle for Options.ProducerTimeout, a waiting batch proceeds and the transaction fails. An external Kafka cluster (log.SharedLog) cannot be
+// blocked, so there a batch always proceeds at once.
 
-// HoldProducers holds back the batches that are produced to a table until the transaction ends, and waits until the earlier ones are
-// applied. The transaction has a table lock that excludes writers. An external Kafka cluster (log.SharedLog) acknowledges batches by
-// itself, so they cannot be held back, and such a batch makes the transaction fail instead.
+// HoldProducers blocks the Kafka producers of a relation until the transaction ends, and waits until their earlier batches are applied. The
+// transaction must hold a table lock that excludes writers. An external Kafka cluster (log.SharedLog) acknowledges batches by itself, so its
+// producers cannot be blocked, and a new batch makes the transaction fail instead.
 func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	if tx.strongLocks[rel]&blockProducers.set() != 0 {
 		return nil
@@ -33,8 +34,9 @@ func (tx *Tx) HoldProducers(ctx context.Context, rel delta.RelationID) error {
 	return tx.seq.AwaitRelation(ctx, rel)
 }
 
-// holdStream completes HoldProducers for a stream, whose batches normally bypass the sequencer. They do so again if another transaction
-// redefines the stream meanwhile, as a GRANT does. The commit detects that by the end offsets of the topic (checkStreams).
+// holdStream does the extra work of HoldProducers for a stream. A stream's batches normally bypass the sequencer, so holdStream routes them
+// through it. If another transaction redefines the stream meanwhile, as a GRANT does, the batches bypass the sequencer again. To detect that
+// at the commit (checkStreams), holdStream records the topic's end offsets.
 func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 	s := tx.seq
 	if err := s.o.OrderStream(ctx, stream); err != nil {
@@ -88,8 +90,9 @@ func (tx *Tx) holdsProducers() bool {
 	return false
 }
 
-// SetWorking records whether the session runs a statement or a commit. Each change advances p.activity, which is odd while it does, so
-// awaitTurn can tell that a session has stayed idle between two checks. Only the session's own goroutine calls it.
+// SetWorking records whether the session is running a statement or a commit. Each change of that state increments p.activity, so the counter
+// is odd while the session works. A blocked producer (awaitTurn) compares two readings of the counter to tell that the session has stayed
+// idle. Only the session's own goroutine may call SetWorking.
 func (p *LockOwner) SetWorking(on bool) {
 	if working := p.activity.Load()&1 == 1; working != on {
 		p.activity.Add(1)
@@ -104,9 +107,9 @@ func (s *Sequencer) areProducersBlocked(rel delta.RelationID) bool {
 	return slices.ContainsFunc(s.mu.locks.holders(Resource{ID: rel}), func(h holder) bool { return h.modes&blockProducers.set() != 0 && h.tx.abortErr == nil })
 }
 
-// awaitTurn waits in the queue of a relation's lock until no transaction holds its producers back. turn is a transaction that only owns this
-// lock. Once it has the lock, no transaction can hold the producers back until turn is rolled back. awaitTurn aborts the holders that stay
-// idle, or wait for a lock, for Options.ProducerTimeout.
+// awaitTurn makes a produced batch wait until no transaction blocks the producers of a relation. The argument turn is a placeholder
+// transaction that owns the batch's lock on the relation. Once it has that lock, no transaction can block the producers until turn is rolled
+// back. awaitTurn aborts a blocking transaction that stays idle, or waits for a lock, for Options.ProducerTimeout.
 func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relation) error {
 	res := Resource{ID: rel.ID}
 	w := &waiter{holder: holder{turn, awaitProduce.set()}, res: res}
@@ -120,7 +123,8 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 	const checks = 10 // per Options.ProducerTimeout
 	ticker := time.NewTicker(s.o.ProducerTimeout / checks)
 	defer ticker.Stop()
-	// A stall has a holder's LockOwner.activity at the last check, and the number of consecutive checks that have found it idle or blocked.
+	// stall tracks one transaction that blocks the producers. It has the session's activity counter at the last check, and the number of
+	// consecutive checks that have found the session idle or waiting for a lock.
 	type stall struct {
 		activity uint64
 		checks   int
@@ -151,7 +155,8 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 			timedOut := now.checks >= checks && !h.tx.committed
 			if timedOut || h.tx.abortErr != nil {
 				h.tx.abortForProduced(rel)
-				s.mu.locks.releaseModes(h.tx, res, blockProducers.set()) // it keeps the lock that excludes writers
+				// The aborted transaction stops blocking producers, but keeps its table lock against SQL writers.
+				s.mu.locks.releaseModes(h.tx, res, blockProducers.set())
 			}
 		}
 		s.mu.Unlock()
@@ -161,8 +166,9 @@ func (s *Sequencer) awaitTurn(ctx context.Context, turn *Tx, rel *catalog.Relati
 // errAdmitAgain says that the admission of a batch must start over, because the batch has to wait or its relation has been redefined.
 var errAdmitAgain = errors.New("the batch must be admitted again")
 
-// admitInTurn calls resolve, which looks up the current definitions of some topics, and then admit. It repeats both while admit fails with
-// errAdmitAgain, and in between waits for the transactions that hold the producers of those relations back.
+// admitInTurn admits a produced append, with retries. Each attempt calls resolve, which looks up the current definitions of the append's
+// relations, and then admit. If admit fails with errAdmitAgain, admitInTurn waits for any transaction that blocks the producers of those
+// relations, and tries again.
 func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.Relation, admit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	resolve()
 	t, err := admit()
@@ -175,7 +181,8 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 		held := slices.Clone(resolve())
 		s.mu.Lock()
 		held = slices.DeleteFunc(held, func(r *catalog.Relation) bool { return r == nil || !s.areProducersBlocked(r.ID) })
-		if len(held) > 0 { // never wait for one relation while holding another's lock, which the blocker may need
+		// The locks from earlier attempts are released before the wait, because the blocking transaction may need one of them.
+		if len(held) > 0 {
 			s.mu.locks.release(turn)
 		}
 		s.mu.Unlock()
@@ -190,7 +197,8 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 	return t, err
 }
 
-// mayAdmit reports whether batches that were decoded by these definitions can be appended now. The caller holds mu.
+// mayAdmit reports whether produced batches for the relations can be appended now. They cannot if a relation has a newer definition than the
+// given one, by which they were decoded, or if a transaction blocks its producers. The caller holds mu.
 func (s *Sequencer) mayAdmit(relations ...*catalog.Relation) bool {
 	snap := s.o.Catalog.Current()
 	return !slices.ContainsFunc(relations, func(r *catalog.Relation) bool {

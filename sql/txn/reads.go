@@ -17,7 +17,8 @@ import (
 // is unchanged according to the history (history.go), so it takes effect as if it had run at the moment of its commit. A read-only
 // transaction has seen the state after some commit, and needs no check.
 
-// The reads of one relation beyond these limits count as a read of the whole relation.
+// If a SERIALIZABLE transaction reads more keys or ranges of one relation than these limits allow, it counts as having read the whole
+// relation.
 const (
 	maxReadKeys   = 100_000
 	maxReadRanges = 256
@@ -34,10 +35,12 @@ type readSet struct {
 	ranges []func(row.Row) bool
 }
 
-// TracksReads reports whether the transaction must be told what it reads.
+// TracksReads reports whether the transaction is SERIALIZABLE and has its snapshot. Queries must then report their reads with ReadKey,
+// ReadRange or ReadAll.
 func (tx *Tx) TracksReads() bool { return tx.Isolation == Serializable && tx.HasSnapshot() }
 
-// readsOf returns nil if the reads of a relation need not be noted.
+// readsOf returns the set in which to record a read of a relation, and creates the set if necessary. It returns nil if the read need not be
+// recorded, as when the whole relation already counts as read.
 func (tx *Tx) readsOf(rel *catalog.Relation) *readSet {
 	if !tx.TracksReads() || rel.Temporary() || tx.Truncated(rel.ID) {
 		return nil
@@ -79,7 +82,8 @@ func (tx *Tx) ReadRange(rel *catalog.Relation, within func(row.Row) bool) {
 	}
 }
 
-// CheckReads fails with 40001 if what the transaction has read has been changed by now. The commit checks only what is ordered later.
+// CheckReads fails with 40001 if another commit has changed something that this SERIALIZABLE transaction has read. It remembers how far it
+// has checked, so the final validation under the sequencer's mutex covers only later commits.
 func (tx *Tx) CheckReads() error {
 	if len(tx.reads) == 0 {
 		return nil
@@ -95,9 +99,9 @@ func (tx *Tx) CheckReads() error {
 	return err
 }
 
-// versionsSince returns the row versions that are newer than the snapshot and have not been checked yet. n is 0, or the result end of an
-// earlier call, which counts all versions that the history had received by then. It fails if a relation that was read has changes that the
-// history lacks. The caller holds the sequencer's mutex.
+// versionsSince returns the recorded row versions that are newer than the transaction's snapshot. It skips the first n versions that were
+// ever recorded. The result end is the number recorded so far, so passing it as n to a later call yields only new versions. It fails with
+// 40001 if a relation that was read has changes whose rows were not recorded. The caller holds the sequencer's mutex.
 func (tx *Tx) versionsSince(n int) (_ []pastVersion, end int, err error) {
 	s, h := tx.seq, &tx.seq.mu.history
 	for id := range tx.reads {
@@ -109,7 +113,8 @@ func (tx *Tx) versionsSince(n int) (_ []pastVersion, end int, err error) {
 	return h.versions[max(first, n-h.dropped):], h.dropped + len(h.versions), nil
 }
 
-// checkVersions fails if one of the versions replaces a row that was read, or lies in a range that was read.
+// checkVersions fails with 40001 if a row version of another commit conflicts with the transaction's reads. It conflicts if its key was
+// read, or if the row lies in a range that was read, either before or after the change.
 func (tx *Tx) checkVersions(versions []pastVersion) error {
 	for i := range versions {
 		v := &versions[i]
@@ -141,7 +146,7 @@ func (tx *Tx) checkVersions(versions []pastVersion) error {
 	return nil
 }
 
-// checkOutside fails if a row, which may be nil, lies in one of the ranges.
+// checkOutside fails with 40001 if the encoded row lies in a range that the transaction has read. A nil row lies in no range.
 func (set *readSet) checkOutside(encoded []byte) error {
 	if encoded == nil {
 		return nil

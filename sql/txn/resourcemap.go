@@ -10,14 +10,17 @@ import (
 // smallMap is the size up to which a hash table stays in the processor's cache.
 const smallMap = 512
 
-// resourceMap is a map by Resource, whose zero value is empty. A large statement mostly visits its keys in ascending order, and a hash table
-// would miss the processor's cache for each. So once the table is large, ascending keys are appended to a sorted run of their relation.
+// resourceMap is a map with Resource keys, whose zero value is an empty map. A large statement mostly visits its keys in ascending order,
+// and a large hash table would cause a cache miss for each key. So once the hash table has smallMap entries, a new key is appended to a
+// sorted slice for its relation (sortedRun) if it is greater than all keys there. Other keys still go to the hash table.
 type resourceMap[V any] struct {
 	hashed map[Resource]V
-	runs   map[delta.RelationID]*sortedRun[V] // a key of hashed is never in a run, not even as a deleted entry
+	runs   map[delta.RelationID]*sortedRun[V] // a key that is in hashed is never in a run, not even as a deleted entry
 	inRuns int
 }
 
+// sortedRun holds entries of one relation in ascending order of their keys. A deleted entry stays in place, with runEntry.live unset, until
+// the run is compacted.
 type sortedRun[V any] struct {
 	entries []runEntry[V] // not empty
 	live    int
@@ -75,6 +78,8 @@ func (m *resourceMap[V]) set(res Resource, v V) {
 	}
 }
 
+// setInRun stores a value in the sorted run of its relation. It returns false if the key belongs in the hash table, because it is already
+// there or would break the order of the run.
 func (m *resourceMap[V]) setInRun(res Resource, v V) bool {
 	if _, ok := m.hashed[res]; ok {
 		return false
@@ -92,7 +97,8 @@ func (m *resourceMap[V]) setInRun(res Resource, v V) bool {
 			r = &sortedRun[V]{}
 			m.runs[res.ID] = r
 		}
-		if i = len(r.entries); i == cap(r.entries) { // append would grow a long run by a quarter at a time
+		// The capacity is doubled here, because append grows a long slice by only a quarter at a time.
+		if i = len(r.entries); i == cap(r.entries) {
 			r.entries = slices.Grow(r.entries, i+1)
 		}
 		r.entries = append(r.entries, runEntry[V]{})

@@ -19,17 +19,20 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file has the rule by which a row may be written or locked. The transaction takes the row's lock and reads the newest version. If that
-// is not the version which it has seen, a transaction with a snapshot fails with ErrChanged (FOR KEY SHARE only if a key has changed). A
-// READ COMMITTED transaction continues with the newest version, after its caller has checked that it still wants the row.
+// This file locks rows and decides whether a transaction may write them. The transaction takes the row's lock and reads the newest version.
+// If that differs from the version that it has seen, a transaction with a snapshot fails with ErrChanged (FOR KEY SHARE only if a key has
+// changed). A READ COMMITTED transaction continues with the newest version, after its caller has checked that the row still qualifies.
+//
+// Lock applies this rule to a key. LockSeen also follows a row whose primary key has changed. LockNewest ignores the snapshot, TryLock never
+// waits, and Peek waits for writers without taking a lock.
 
 // ErrChanged says that a row was changed by a commit that the statement has not seen. Without a snapshot, the statement may start again.
 var ErrChanged = errs.SQL(codes.SerializationFailure, "could not serialize access due to concurrent update")
 
-// Intent is why and how strongly a row is locked.
+// Intent is the strength of a row lock, and whether its holder is going to write the row.
 type Intent modes
 
-// ToRead is the intent of a locking read, and of a foreign key.
+// ToRead returns the Intent of a lock whose holder does not write the row, as for SELECT FOR UPDATE or the check of a foreign key.
 func ToRead(strength plan.LockStrength) Intent { return Intent(Mode(strength).set()) }
 
 // ToWrite is the intent to insert, update or delete the row.
@@ -49,11 +52,11 @@ func (v *Version) Row(rel *catalog.Relation) (row.Row, error) {
 	if v.Own || !v.Exists {
 		return v.row, nil
 	}
-	return rows.DecodeBorrowed(rel, v.encoded, nil) // nobody changes those bytes
+	return rows.DecodeBorrowed(rel, v.encoded, nil) // The row may share the encoded bytes, which never change.
 }
 
-// LockNewest locks the row at key, whether it exists or not, and returns its newest version without regard to a snapshot. Constraints
-// need that. A timeout of 0 waits as long as ctx; a negative one does not wait, and fails with ErrLocked.
+// LockNewest locks the row at key, whether it exists or not, and returns its newest version even if the transaction's snapshot has an older
+// one. Constraint checks need that version. A timeout of 0 waits until ctx ends. A negative timeout fails with ErrLocked instead of waiting.
 func (tx *Tx) LockNewest(ctx context.Context, rel delta.RelationID, key []byte, intent Intent, timeout time.Duration) (Version, error) {
 	res := Resource{rel, string(key)}
 	if _, err := tx.lock(ctx, res, modes(intent), timeout); err != nil {
@@ -66,12 +69,14 @@ func (tx *Tx) LockNewest(ctx context.Context, rel delta.RelationID, key []byte, 
 	return v, err
 }
 
-// TryLock locks the row at key and returns its newest version, for a transaction without a snapshot that has not read the row. It returns nil
-// and leaves no lock if it would have to wait, if the row does not exist, or if wanted refuses the row. wanted may be nil.
+// TryLock locks the row at key without waiting, and returns its newest version. It is for a transaction that has no snapshot and has not
+// read the row. It returns nil and leaves no lock if the lock is not free, if the row does not exist, or if the optional filter wanted
+// returns false for the row.
 func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, intent Intent, wanted func(row.Row) bool) (r row.Row, err error) {
 	res := Resource{rel.ID, string(key)}
 	var seen Version
-	if wanted != nil { // even a short lock on an unwanted row could fail another transaction's NOWAIT
+	// The filter runs before the lock is taken, because even a brief lock on an unwanted row could fail another transaction's NOWAIT.
+	if wanted != nil {
 		if seen, err = tx.version(ctx, res); err == nil {
 			r, err = seen.Row(rel)
 		}
@@ -81,11 +86,13 @@ func (tx *Tx) TryLock(ctx context.Context, rel *catalog.Relation, key []byte, in
 	}
 	added, err := tx.lock(ctx, res, modes(intent), noWait)
 	if err != nil {
-		return nil, nil // Lock reports the reason, if the statement gets that far
+		// The error is dropped. If the statement goes on to lock the row with Tx.Lock, that call reports the reason.
+		return nil, nil
 	}
 	v, err := tx.version(ctx, res)
 	stillWanted := err == nil && v.Exists
-	if stillWanted && wanted != nil { // wanted has only judged the version before the lock.
+	// The filter has seen only the version from before the lock, so its verdict holds only if the row is unchanged.
+	if stillWanted && wanted != nil {
 		stillWanted = bytes.Equal(v.encoded, seen.encoded)
 	}
 	if !stillWanted {
@@ -127,7 +134,8 @@ func (tx *Tx) Lock(ctx context.Context, rel *catalog.Relation, key []byte, inten
 	return tx.lockedVersion(ctx, rel, key, heldLock{res, added}, intent)
 }
 
-// lockedVersion is the part of Lock after the lock has been granted. granted has the modes that are new.
+// lockedVersion returns the newest version of a row that has just been locked, and checks it against the snapshot as Tx.Lock describes.
+// granted has the lock modes that were newly taken, which are released if the row does not exist.
 func (tx *Tx) lockedVersion(ctx context.Context, rel *catalog.Relation, key []byte, granted heldLock, intent Intent) (Version, error) {
 	v, err := tx.version(ctx, granted.Resource)
 	if err != nil {
@@ -174,10 +182,10 @@ func (tx *Tx) CheckVisible(rel *catalog.Relation, key []byte, newest *Version) e
 
 // Locked is a row that LockSeen has locked.
 type Locked struct {
-	// Row is nil if the row has been deleted. Key is where it is now.
+	// Row is the row's current value, or nil if the row has been deleted. Key is its current primary key.
 	Row row.Row
 	Key []byte
-	// Changed says that Row is not what the caller has seen, and Own that this transaction has written it.
+	// Changed says that Row differs from the version that the caller had read. Own says that this transaction has written Row.
 	Changed, Own bool
 }
 
@@ -192,9 +200,10 @@ type ReadState struct {
 // CurrentReadState returns the log's end and the number of own changes: a state that is no older than anything that the transaction has read.
 func (tx *Tx) CurrentReadState() ReadState { return ReadState{tx.seq.o.Log.End(), tx.Count()} }
 
-// LockSeen is Lock for a row that a statement has read with the values seen, in the state sight. Since then, a commit may have deleted the row
-// or changed its key, which the sequencer records as a departure. LockSeen follows the departures from key to key, and so never mistakes
-// another row at the same key for this one. It fails with ErrChanged if it cannot tell where the row is.
+// LockSeen locks a row that a statement has read earlier, and returns its newest version. The argument seen has the values that were read,
+// and sight says when they were read. Since then, a commit may have deleted the row or changed its primary key. LockSeen follows such
+// changes from key to key, and so never mistakes another row at the same key for this one. It fails with ErrChanged if it cannot tell where
+// the row is.
 func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, seen row.Row, sight ReadState, intent Intent, timeout time.Duration) (Locked, error) {
 	for at, followed := sight.At, false; ; {
 		res := Resource{rel.ID, string(key)}
@@ -208,7 +217,8 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 		}
 		var d *departure
 		var untracked bool
-		// No other commit can have moved a row that this transaction had changed before the statement read it.
+		// If this transaction had changed the row before the statement read it, it has held the lock ever since, so no other commit can have
+		// moved the row.
 		mayHaveMoved := !tx.HasSnapshot() && !(v.Own && tx.changedBefore(res, sight.Changes))
 		if mayHaveMoved {
 			vacant := !v.Exists && !v.Own && !followed
@@ -230,7 +240,8 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 	}
 }
 
-// compareSeen describes the newest version of a row in relation to the version that a statement has seen.
+// compareSeen returns the newest version v of a locked row, and sets Locked.Changed if it differs from seen, the values that the statement
+// had read. FOR KEY SHARE ignores another transaction's change that leaves the keys the same.
 func compareSeen(rel *catalog.Relation, key []byte, v *Version, seen row.Row, intent Intent) (Locked, error) {
 	var a, b [512]byte
 	before := row.EncodeRow(b[:0], seen)
@@ -263,7 +274,8 @@ func sameKeys(rel *catalog.Relation, a, b row.Row) bool {
 	return bytes.Equal(rows.Key(nil, rel, a), rows.Key(nil, rel, b))
 }
 
-// AwaitReadable waits until queries see the newest version of a row. A commit releases its locks before it is durable.
+// AwaitReadable waits until queries see the newest version of a row. Holding the row's lock does not ensure that, because the previous
+// writer releases its locks before its commit is durable and applied.
 func (s *Sequencer) AwaitReadable(ctx context.Context, rel delta.RelationID, key []byte) error {
 	p := s.findPending(Resource{rel, string(key)})
 	if p == nil {
@@ -279,8 +291,8 @@ func (s *Sequencer) AwaitReadable(ctx context.Context, rel delta.RelationID, key
 	return s.o.WaitApplied(ctx, p.ticket.Position)
 }
 
-// LockEntry locks an entry of a unique index, or of the primary key. A transaction needs that lock to give the value to a row, to take it
-// from a row, or to remove a row that others refer to by it.
+// LockEntry locks one value of a unique index or of the primary key. A transaction needs that lock to give the value to a row, to remove the
+// value from a row, or to delete a row that foreign keys refer to by this value.
 func (tx *Tx) LockEntry(ctx context.Context, index delta.RelationID, entry []byte, timeout time.Duration) error {
 	_, err := tx.lock(ctx, Resource{index, string(entry)}, newEntryLock, timeout)
 	return err

@@ -20,7 +20,7 @@ type savepoint struct {
 	boundaries int
 	forbidden  int
 	command    command
-	// locks is zero for the savepoint of a statement, which keeps its locks.
+	// locks is the point back to which a rollback releases locks. It is zero if a rollback keeps the locks (SavepointKeepingLocks).
 	locks LockMark
 }
 
@@ -69,8 +69,8 @@ func (tx *Tx) RollbackTo(name string) error {
 	return nil
 }
 
-// ReleaseSinceSavepoint releases the locks that were taken after the last savepoint. Nothing but a rollback, at least to that
-// savepoint, may follow.
+// ReleaseSinceSavepoint releases the locks that were taken after the last savepoint. Any changes since that savepoint lose their protection,
+// so the transaction must not continue until they are rolled back.
 func (tx *Tx) ReleaseSinceSavepoint() {
 	if mark := tx.savepoints[len(tx.savepoints)-1].locks; mark != 0 {
 		tx.ReleaseLocks(mark)

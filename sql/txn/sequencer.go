@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Rows are the newest applied rows of the heap, as bytes.
+// Rows reads the newest stored rows of tables, in encoded form. It does not see commits that are not applied yet.
 type Rows interface {
 	Get(rel delta.RelationID, key []byte) (row []byte, found bool, err error)
 	// GetIndex finds the primary key of an entry of a unique index.
@@ -29,25 +29,27 @@ type Rows interface {
 type Options struct {
 	Log  log.Log
 	Rows Rows
-	// Heap is the heap of tables, in which the conditions on events are checked.
+	// Heap stores the rows of tables and the events of keyed streams. The conditions of Tx.ExpectNoEvents are checked against it.
 	Heap *heap.Store
 	// Catalog tells what a foreign key refers to.
 	Catalog *catalog.Catalog
 	// WaitApplied waits until the heap has applied position p.
 	WaitApplied func(ctx context.Context, p log.Position) error
-	// AwaitTable, if set, waits until a table or an index is not behind the rest of the heap.
+	// AwaitTable, if set, waits until the applier has finished any background writes to a table or an index.
 	AwaitTable func(context.Context, delta.RelationID) error
-	// AwaitBehind, if set, waits for the background work of the written relations, and of those that some catalog records concern.
+	// AwaitBehind, if set, waits for the applier's background jobs on the relations that a commit is about to change. records are the
+	// commit's catalog records, and written lists the relations to which it writes many rows.
 	AwaitBehind func(ctx context.Context, records []*catalog.Record, written []delta.RelationID) error
-	// Hurry asks the applier to apply appends at once instead of gathering them. If it is set, small commits are acknowledged as soon as they
-	// are durable, which needs a log whose tables are written through this Sequencer alone. If it is nil, every commit waits for the heap.
+	// Hurry asks the applier to apply appends at once instead of batching them. If it is set, small commits are acknowledged as soon as they
+	// are durable, so it may be set only if all writes to tables pass through this Sequencer. If it is nil, every commit waits until it is
+	// applied.
 	Hurry func()
-	// Codec returns a record codec of one version of a table, which the caller does not have to share.
+	// Codec returns a codec for the records of the given definition of a table. The caller has the codec for its exclusive use.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Space stores the transactions that are too large for memory. If it is nil, they stay in memory.
 	Space *spill.Space
-	// Spill is about how much of its changes, by Tx.Size, a transaction holds in memory before it moves them to Space. It also bounds
-	// the produced rows that wait for the applier (backlog.go). Default 64 MiB.
+	// Spill is about how much memory a transaction's changes may take before they move to files in Space. It also bounds the memory of the
+	// produced rows that are not applied yet (backlog.go). The default is 64 MiB.
 	Spill limit.Bytes
 	// SlowRows bounds the locks and index entries that a transaction handles under one hold of the sequencer's mutex, which every other
 	// transaction needs. The default is the constant SlowRows.
@@ -56,24 +58,28 @@ type Options struct {
 	Memory *limit.Pool
 	// DiskFull, if set, reports whether the applier may be waiting for space.
 	DiskFull func() bool
-	// OrderStream makes Admit the hook of a stream's topic, and waits until the batches that were appended without it are durable.
+	// OrderStream installs Sequencer.Admit as the admission hook of a stream's topic, so that produced batches pass through the Sequencer.
+	// It then waits until the batches that were appended without the hook are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
-	// ProducerTimeout is how long a produced batch waits for an idle transaction that holds it back (producers.go), or for the applier.
-	// Default five seconds.
+	// ProducerTimeout is how long a produced batch waits for an idle transaction that blocks the table's producers (producers.go), or for
+	// the applier to catch up. The default is five seconds.
 	ProducerTimeout time.Duration
 }
 
-// wholeCatalog stands for the catalog among the ids of relations, in Sequencer.mu.lastWrite and for AwaitRelation.
+// wholeCatalog is a pseudo relation id that stands for the catalog. It is used as a key of Sequencer.mu.lastWrite and as an argument of
+// AwaitRelation.
 const wholeCatalog delta.RelationID = 0
 
-// Sequencer orders the writes to tables on one node: SQL's commits and produced batches. Each is submitted to the log under mu, so their
-// order in the log is the order in which they took mu. mu also guards the lock table, and everything that describes the appends which the
-// applier has not yet written to the heap, which stores the tables. The applier reports its progress through Applied.
+// Sequencer orders the writes to tables on one node: SQL commits and batches from Kafka producers. Each is submitted to the log under mu, so
+// their order in the log is the order in which they took mu. The applier later writes them to the heap, which stores the tables, and reports
+// its progress through Applied. mu also guards the lock table, and all state about the appends that are not applied yet.
 type Sequencer struct {
 	o Options
-	// strongLockCounts counts the transactions that hold, or have asked for, a lock of a relation above ROW EXCLUSIVE: see Tx.LockTable.
+	// strongLockCounts counts the transactions that hold or have requested a relation lock above ROW EXCLUSIVE. It is indexed by relation id
+	// modulo its length. While a count is zero, weaker locks on its relations bypass the lock table (Tx.LockTable).
 	strongLockCounts [strongBuckets]atomic.Int32
-	// heapIsBehind is set while the heap may lack an acknowledged commit, which is until it reaches mu.lastEarlyAck. Readers check it without the mutex.
+	// heapIsBehind is set while some acknowledged commit may not be applied yet, that is, until the applier reaches mu.lastEarlyAck. Queries
+	// check it without the mutex.
 	heapIsBehind atomic.Bool
 	mu           struct {
 		sync.Mutex
@@ -81,23 +87,23 @@ type Sequencer struct {
 		pending          resourceMap[*pendingRow]             // rows appended and not yet applied
 		pendingQueue     []*pendingRow                        // the rows of pending, in log order within each table
 		unindexed        map[delta.RelationID][]unindexedRows // unapplied rows that are not in pending and pendingQueue yet
-		attached         []attachment                         // in order of position
+		attached         []attachment                         // decoded rows of unapplied appends, in log order
 		backlog          backlog                              // the size of the unapplied rows that clients have produced
-		producedAt       log.Position                         // of the last record that a client has produced into a table
-		lastWrite        map[delta.RelationID]log.Position    // last change of each relation since the start, and of wholeCatalog
-		applied          log.Position                         // what the heap has
-		definedVersions  map[delta.RelationID]uint64          // the last version of each relation defined since the start
-		minWriteVersions map[delta.RelationID]uint64          // the last of those versions that writers had to wait for
-		prunes           int                                  // how often the catalog had forgotten dropped objects, at the last forgetPruned
+		producedAt       log.Position                         // the last append that a client has produced into a table
+		lastWrite        map[delta.RelationID]log.Position    // the last change of each relation, and of the catalog, since startup
+		applied          log.Position                         // the last append that the heap has
+		definedVersions  map[delta.RelationID]uint64          // the newest definition of each relation defined since startup
+		minWriteVersions map[delta.RelationID]uint64          // the oldest definition under which rows may still be committed
+		prunes           int                                  // the catalog's CountPrunes when forgetPruned last ran
 		stamps           stamps
 		history          history
 		departures       departures
-		lastAppend       *log.Ticket  // of the newest append that was ordered here
-		lastDefinition   *log.Ticket  // of the newest append with definitions
-		lastEarlyAck     log.Position // of the newest commit that does not wait for the heap
-		barrier          log.Position // until it is applied, every new commit waits for the applier
+		lastAppend       *log.Ticket  // the newest append that this Sequencer has submitted
+		lastDefinition   *log.Ticket  // the newest append with catalog records
+		lastEarlyAck     log.Position // the newest commit that is acknowledged before it is applied
+		barrier          log.Position // until this append is applied, every new commit waits for the applier
 		nextTx           uint64
-		active           *Tx // the first of the transactions that may hold locks
+		active           *Tx // the head of the list of transactions that may hold locks
 	}
 }
 
@@ -125,8 +131,9 @@ func New(o Options) *Sequencer {
 	return s
 }
 
-// AwaitAllApplied waits until every append that was ordered before the call is applied. A transaction releases its locks before its append is durable
-// or in the catalog, so the next holder needs AwaitAllApplied to see its effects. Appends that are ordered later have a higher Position than p.
+// AwaitAllApplied waits until every append that was submitted before the call is applied. A transaction releases its locks before its append
+// is durable or in the catalog, so the next lock holder needs this wait to see its effects. The result p is lower than the Position of any
+// later append.
 func (s *Sequencer) AwaitAllApplied(ctx context.Context) (p log.Position, err error) {
 	s.mu.Lock()
 	t := s.mu.lastAppend
@@ -138,7 +145,8 @@ func (s *Sequencer) AwaitAllApplied(ctx context.Context) (p log.Position, err er
 			return p, ctx.Err()
 		}
 		if err != nil {
-			p = s.o.Log.End() // an append that failed did nothing, and the next one may have its Position
+			// A failed append has changed nothing, and the next append may reuse its Position, so p falls back to the end of the log.
+			p = s.o.Log.End()
 		}
 	}
 	return p, s.o.WaitApplied(ctx, s.o.Log.End())
@@ -157,8 +165,9 @@ func (s *Sequencer) AwaitRelation(ctx context.Context, rel delta.RelationID) err
 	return err
 }
 
-// forgetPruned forgets the dropped objects whose definitions the catalog has removed for good (pruned) since the last call. It does nothing
-// until the catalog has every ordered definition, and keeps the objects that a snapshot may still ask about. The caller holds mu.
+// forgetPruned deletes the sequencer's entries for dropped relations that the catalog has since removed for good (pruned). It does nothing
+// while a change of the catalog is unapplied. It keeps the entries of a relation whose last change is newer than an open snapshot, because
+// conflict checks need them. The caller holds mu.
 func (s *Sequencer) forgetPruned() {
 	if len(s.mu.definedVersions) == 0 || s.mu.applied.Less(s.mu.lastWrite[wholeCatalog]) {
 		return

@@ -10,11 +10,12 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file has the step that gives a commit its place in the log, and what differs when the log is a log.SharedLog: an external Kafka
-// cluster, which acknowledges produced records before this node has seen them.
+// This file has Tx.order, the step that gives a commit its Position in the log. It also has the functions that are needed only when the log
+// is a log.SharedLog: an external Kafka cluster, which acknowledges produced records before this node has seen them.
 
-// order validates tx, submits a, and calls ordered, all under one hold of the sequencer's mutex. A log.SharedLog chooses the moment of that
-// step, so tx keeps its locks until the produced records with lower offsets have been checked against them (admit.go).
+// order gives a commit its Position in the log. Under one hold of the sequencer's mutex, it validates tx, submits the append a, and calls
+// the function ordered. If the log is an external Kafka cluster (log.SharedLog), the log decides when that step runs. It first passes the
+// produced records with lower offsets to their admission hooks, which check them against the locks that tx still holds (admit.go).
 func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error), ordered func(*log.Ticket)) (_ *log.Ticket, err error) {
 	if err := tx.names.acquire(ctx); err != nil {
 		return nil, err
@@ -46,8 +47,8 @@ func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (
 	if s.o.Log.Shared() == nil {
 		return take(ctx, a, submit)
 	}
-	// The log calls Check, and later Take. A transaction that has SERIALIZABLE reads or holds producers back goes first, because an append
-	// that is ordered between the two calls could make it fail.
+	// The log first calls Turn.Check, and later Turn.Take. An append that is ordered between the two calls could invalidate a transaction
+	// that has SERIALIZABLE reads or blocks producers, so such a transaction asks to be ordered first.
 	a.Turn = log.Turn{Take: take, First: len(tx.reads) > 0 || tx.holdsProducers(), Check: func() error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -56,7 +57,8 @@ func (tx *Tx) order(ctx context.Context, a log.Append, submit func(log.Append) (
 	return submit(a)
 }
 
-// CatchUp waits until the heap has every record that a log.SharedLog's cluster has acknowledged for the topics; without topics, for all.
+// CatchUp waits until the tables have every record that an external Kafka cluster has acknowledged for the given topics, or for all topics
+// if none is given. It does nothing if the log is not such a cluster.
 func (s *Sequencer) CatchUp(ctx context.Context, topics ...log.TopicID) error {
 	shared := s.o.Log.Shared()
 	if shared == nil {
@@ -68,14 +70,15 @@ func (s *Sequencer) CatchUp(ctx context.Context, topics ...log.TopicID) error {
 	return s.o.WaitApplied(ctx, shared.End())
 }
 
-// MissingParents returns the topics of the tables that may lack a row which produced batches of r refer to.
+// MissingParents checks the foreign keys of the rows in batches that were produced into table r. It returns the topic of each referenced
+// table in which a referenced row may be missing, so that the caller can read that topic to its end first.
 func (s *Sequencer) MissingParents(r *catalog.Relation, batches []log.PartitionBatch) (topics []log.TopicID) {
 	if len(r.ForeignKeys) == 0 {
 		return nil
 	}
 	codec, err := s.o.Codec(r)
 	if err != nil {
-		return nil // its records are rejected anyway
+		return nil // Without a codec, the table's records are rejected anyway.
 	}
 	snap := s.o.Catalog.Current()
 	for _, b := range batches {
@@ -103,7 +106,8 @@ func (s *Sequencer) exists(to rows.Reference) bool {
 	if p := s.findPending(res); p != nil {
 		return p.row != nil && !p.valueUnknown
 	}
-	if s.o.Heap.IsBehind(res.ID) { // The read would wait, and every append with it.
+	// The table or index is still being written in the background. A read would wait for that, and would hold up all appends.
+	if s.o.Heap.IsBehind(res.ID) {
 		return false
 	}
 	_, found, err := get(res.ID, to.Key)

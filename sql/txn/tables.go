@@ -15,17 +15,18 @@ import (
 // each other. So, like PostgreSQL's fast path, a transaction only notes them in its own list (fastPathLocks). A request for a strong lock first
 // disables the fast path for that relation, and copies all noted locks into the lock table (disableFastPath).
 
-// LockOwner is the owner of locks for deadlock detection. It is a session, whose SQL transaction and advisory locks are held by separate Tx
-// values.
+// LockOwner is the unit that owns locks in deadlock detection, normally a session. A session holds the locks of its SQL transaction and its
+// advisory locks in separate Tx values, which share one LockOwner.
 type LockOwner struct {
 	// PID identifies it in reports of locks. It is set before the first lock.
 	PID    int32
-	waiter *waiter // guarded by the sequencer
-	// lastViewInputCommit is the Position of the session's last commit that changes a view's input and was acknowledged before it was applied. The
-	// session's next commit waits until that Position is applied, so that the two are in separate ticks (batches of changes). A view's past
-	// can be read only at the ends of ticks.
+	waiter *waiter // the owner's current wait for a lock, or nil; guarded by the sequencer's mutex
+	// lastViewInputCommit is the Position of the session's last commit that changed an input of a materialized view and was acknowledged
+	// before it was applied. The session's next commit waits until that one is applied, so that the two fall into separate ticks. A query of
+	// the past can then see the view between them, since a view's state is recorded only at the ends of ticks.
 	lastViewInputCommit log.Position
-	// activity counts the calls of SetWorking that changed something: it is odd during a statement or a commit.
+	// activity is incremented whenever the session begins or ends a statement or a commit, so it is odd while the session works
+	// (SetWorking).
 	activity atomic.Uint64
 }
 
@@ -40,8 +41,11 @@ type tableLock struct {
 	mode Mode
 }
 
-// note tries to take a weak lock by adding it to the list. held is false if the lock table must decide instead, because free reports that a
-// strong lock may conflict. A lock that a listed one covers is held already. It is added only if it is ROW SHARE, which LocksRows looks for.
+// note tries to take a weak relation lock (at most ROW EXCLUSIVE) by adding it to the transaction's own list. The function free reports
+// whether the relation is free of strong locks. If it is not, held is false, and the caller must use the lock table.
+//
+// If the list already has an equal or stronger mode, the lock is held and is not added. The exception is ROW SHARE, which always gets its
+// own entry because Tx.LocksRows looks for it.
 func (t *fastPathLocks) note(id delta.RelationID, mode Mode, free func() bool) (held, added bool) {
 	t.Lock()
 	defer t.Unlock()
@@ -78,7 +82,8 @@ func (tx *Tx) LockTable(ctx context.Context, rel delta.RelationID, mode Mode, ti
 		}
 		tx.fastPath.note(rel, mode, func() bool { return true })
 	}
-	if tx.ExcludesWriters(rel) { // it relies on seeing all rows, so producers must wait too
+	// A transaction that excludes other writers relies on seeing all rows of the table, so Kafka producers must be blocked too.
+	if tx.ExcludesWriters(rel) {
 		return tx.HoldProducers(ctx, rel)
 	}
 	return nil
@@ -90,9 +95,9 @@ type TableLock struct {
 	Mode     Mode
 }
 
-// LockTables takes several locks for one statement. Other transactions use the tables in any order, so a deadlock is likely under load.
-// Instead of failing a transaction, the statement then releases the locks that it has got so far, and starts over with the one that it was
-// waiting for. A deadlock can still fail it while it waits for its first lock, or after maxYields restarts.
+// LockTables takes several table locks for one statement. Other transactions use the tables in any order, so a deadlock is likely under
+// load. In a deadlock, LockTables releases the locks that it has taken so far and starts over, beginning with the lock that it was waiting
+// for. No transaction fails then. A deadlock can still fail the statement while it waits for its first lock, or after maxYields restarts.
 func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Duration) error {
 	locks = slices.Clone(locks)
 	mark := tx.MarkLocks()
@@ -123,7 +128,8 @@ func (tx *Tx) lockStrongly(ctx context.Context, l TableLock, timeout time.Durati
 		return err
 	}
 	tx.strongLocks[l.Relation] |= l.Mode.set()
-	// A writer releases its lock before its changes are applied. What is read under this lock must have them.
+	// A writer releases its table lock before its changes are applied. Reads under the new lock must see those changes, so wait for the
+	// applier.
 	return tx.seq.AwaitRelation(ctx, l.Relation)
 }
 
@@ -181,7 +187,8 @@ func (t *lockTable) transferFastPathLocks(tx *Tx, rel delta.RelationID) {
 	}
 }
 
-// strongBuckets is the number of counters of strong locks. Relations that share a counter only lose the fast path for their weak locks.
+// strongBuckets is the number of counters of relation locks above ROW EXCLUSIVE. Relations are hashed to the counters. A collision is
+// harmless: it only makes the weak locks of another relation go through the lock table.
 const strongBuckets = 1024
 
 // MayHaveStrongLock reports whether a transaction may hold or be waiting for a lock above ROW EXCLUSIVE on a relation. Relations share counters, so
@@ -198,8 +205,8 @@ func (s *Sequencer) addActive(tx *Tx) {
 	s.mu.active, tx.isActive = tx, true
 }
 
-// removeActive takes tx out of that list, and gives up its memory account, its counts of strong locks and its place among the readers of the
-// history. The caller holds mu.
+// removeActive removes tx from the list of transactions that may hold locks. It also releases the transaction's memory account, decrements
+// its counts of strong locks, and stops recording row versions for its snapshot. The caller holds mu.
 func (s *Sequencer) removeActive(tx *Tx) {
 	tx.memory.Close()
 	if !tx.isActive {

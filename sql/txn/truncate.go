@@ -19,8 +19,8 @@ func (list truncations) has(id delta.RelationID) bool {
 	return slices.ContainsFunc(list, func(t truncation) bool { return t.id == id })
 }
 
-// Truncate hides the committed rows of a table from the transaction, which holds its ACCESS EXCLUSIVE lock. The transaction's own rows
-// stay. Before the commit, the caller must delete the hidden rows: see TakeTruncated.
+// Truncate hides the committed rows of a table from the transaction, which must hold the table's ACCESS EXCLUSIVE lock. Rows that the
+// transaction has written itself stay visible. Before the commit, the caller must call TakeTruncated and delete the hidden rows.
 func (tx *Tx) Truncate(rel *catalog.Relation) {
 	if tx.Truncated(rel.ID) {
 		return
@@ -38,7 +38,8 @@ func (tx *Tx) Truncated(id delta.RelationID) bool { return tx.truncated.has(id) 
 // Truncated reports whether TRUNCATE had hidden the committed rows of a table, or the entries of an index, as of Freeze.
 func (f *Frozen) Truncated(id delta.RelationID) bool { return f.truncated.has(id) }
 
-// TakeTruncated shows the hidden rows again and returns their tables, so that the caller can delete them. No statement may follow.
+// TakeTruncated returns the tables that the transaction has truncated. TRUNCATE has only hidden their committed rows, and this call makes
+// those rows visible again so that the caller can delete them before the commit. No further statement may run in the transaction.
 func (tx *Tx) TakeTruncated() (tables []delta.RelationID) {
 	for _, t := range tx.truncated {
 		if t.id == t.table {

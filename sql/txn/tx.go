@@ -41,7 +41,7 @@ type Tx struct {
 	seq       *Sequencer
 	Isolation Isolation
 	snapshot  snapshot
-	// began is what the heap had applied when the transaction began.
+	// began is the Position up to which the tables were applied when the transaction began.
 	began log.Position
 	// CommitTime, unless it is zero, is the time that will be passed to Commit. Bulk inserts can then encode their records before the
 	// commit.
@@ -49,12 +49,12 @@ type Tx struct {
 
 	changes              *buffer.Buffer
 	buffered             *bufferedLocks // nil if all its locks are in the lock table
-	newLocks             int            // how many locks it has taken since bufferLocks
+	newLocks             int            // how many locks it has taken since bufferLocks last ran
 	loadEncoder          *encoder       // nil if no record is encoded before the commit
 	writesTemporary      bool           // it has changed a temporary table, so it must not spill
 	freesSpace           bool           // it frees space, so it may commit on a full disk
 	needsSpace           bool           // applying its definitions writes much data
-	acksEarly            bool           // the commit does not wait for the heap
+	acksEarly            bool           // the commit is acknowledged before it is applied
 	dependencies         []*log.Ticket  // appends, perhaps not durable yet, whose rows it has seen
 	diskErr              error          // a disk error that has ended it
 	memory               limit.Account  // its share of Options.Memory
@@ -63,36 +63,40 @@ type Tx struct {
 	names                nameClaim
 	savepoints           []savepoint
 	truncated            truncations
-	removesRows          bool               // a change has taken a row away from its key
+	removesRows          bool               // a change has deleted a row or changed its primary key
 	tablesWithKeyChanges []delta.RelationID // the tables in which a change has given a row another key
 	rewritten            rewrittenTables    // the tables that ALTER TABLE has only copied rows into
 
 	reads        map[delta.RelationID]*readSet
-	readsChecked int // how many versions of the history CheckReads has seen
+	readsChecked int // how many recorded row versions CheckReads has already checked
 
 	fastPath fastPathLocks
-	// strongLocks has the relations of which it has asked for a lock above ROW EXCLUSIVE, with the modes that it holds.
+	// strongLocks has an entry for each relation on which the transaction has requested a lock above ROW EXCLUSIVE. The value is the set of
+	// such modes that it holds.
 	strongLocks      map[delta.RelationID]modes
 	locksDefinitions bool // it has called LockDefinition
 	taken            takenLocks
 	streamEnds       map[delta.RelationID]streamEnd
 	boundaries       []boundary
 	command          command
-	// yieldsOnDeadlock says that its lock requests end with errYield in a deadlock, which spares the other transactions.
+	// yieldsOnDeadlock says that a deadlock ends this transaction's lock wait with errYield, so that it can start over and no other
+	// transaction fails.
 	yieldsOnDeadlock bool
-	// producedEvents are the new events of a produced append. They are not in changes, because the append already has their records.
+	// producedEvents has the new events of keyed streams when the transaction only serves to admit a producer's append (admitEvents). They
+	// are not in the write buffer, because that append already has their records.
 	producedEvents map[Resource]row.Row
 	forbidden      []forbiddenRows
 	erases         bool       // it has defined an erasure
 	party          *LockOwner // the owner of its locks: its session, or a LockOwner of its own
-	// outcomeKnown is nil unless Commit has given up waiting. It is closed when the outcome is known.
+	// outcomeKnown is nil unless Commit was canceled and has returned before the commit was finished. The channel is closed once the append
+	// has failed or is applied.
 	outcomeKnown chan struct{}
 
-	held                   []Resource // guarded by the sequencer
-	abortErr               error      // guarded by the sequencer
-	prevActive, nextActive *Tx        // the list of active ones; guarded by the sequencer
-	isActive               bool       // guarded by the sequencer
-	committed              bool       // its append is ordered; guarded by the sequencer
+	held                   []Resource // its locks in the lock table; guarded by the sequencer's mutex
+	abortErr               error      // why it was aborted, or nil; guarded by the sequencer's mutex
+	prevActive, nextActive *Tx        // links of the list Sequencer.mu.active; guarded by the sequencer's mutex
+	isActive               bool       // it is in that list; guarded by the sequencer's mutex
+	committed              bool       // its append has a Position; guarded by the sequencer's mutex
 }
 
 // Begin starts a transaction.
@@ -169,10 +173,12 @@ func (tx *Tx) release() {
 	}
 }
 
-// Commit appends the changes as one atomic append, waits until it is durable, and returns its Position, or zero if there was nothing to
-// write. The heap may not have a small commit yet, so its readers call Sequencer.AwaitAcknowledged or Acknowledged first. Once the append has
-// been submitted, the end of ctx cannot undo it, and can only end the wait with 08007. Errors: 40001, those of log.Submit, 08007 when the
-// outcome is not known.
+// Commit writes the changes to the log as one atomic append, and waits until that is durable. It returns the append's Position, or zero if
+// there was nothing to write. A small commit may not be applied to the tables yet, so readers must first call Sequencer.AwaitAcknowledged or
+// Sequencer.Acknowledged.
+//
+// Once the append is submitted, canceling ctx cannot undo it, and can only end the wait. Commit fails with 40001 on a conflict, with 08007
+// if the outcome is unknown, and with the errors of log.Submit.
 func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if !tx.Dirty() {
 		tx.Rollback()
@@ -192,11 +198,13 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if tx.Large() {
 		return tx.commitLarge(ctx, now)
 	}
+	// These locks must outlast the wait for the applier. After a commit, Rollback only releases them.
 	if tx.keepsLocks() {
 		defer tx.Rollback()
 	}
 	a, decoded, err := tx.encode(now)
-	// A view's past can be read only at the ends of ticks, so this commit must not share a tick with the session's last write to a view's input.
+	// A query of the past sees a materialized view only at the ends of ticks. If the session's previous commit changed an input of a view,
+	// wait until it is applied, so that the two commits fall into separate ticks.
 	if viewed := tx.party.lastViewInputCommit; err == nil && !viewed.IsZero() {
 		err = tx.seq.o.WaitApplied(ctx, minPosition(viewed, tx.seq.o.Log.End()))
 		tx.party.lastViewInputCommit = log.Position{}
@@ -229,8 +237,8 @@ func (tx *Tx) checkBeforeCommit() error {
 // isBulky reports whether the commit is so large that it is applied in the background, where only a few commits of this size can be queued.
 func (tx *Tx) isBulky() bool { return tx.Large() || tx.Size() > SlowBytes }
 
-// awaitBackgroundJobs waits until the background jobs on the relations that the commit defines or bulk-writes have ended. If the commit were
-// appended first, the applier would have to wait for these jobs, and would hold up all later appends.
+// awaitBackgroundJobs waits for the applier's background jobs on the relations that the commit alters or writes many rows to. If the commit
+// were appended first, the applier would have to wait for those jobs, and would hold up all later appends.
 func (tx *Tx) awaitBackgroundJobs(ctx context.Context) error {
 	var written []delta.RelationID
 	if tx.isBulky() {
@@ -246,7 +254,8 @@ func (tx *Tx) awaitBackgroundJobs(ctx context.Context) error {
 	return tx.awaitCheckable(ctx)
 }
 
-// keepsLocks reports whether the locks stay until the commit is applied. Otherwise they end as soon as it is ordered.
+// keepsLocks reports whether the transaction holds its locks until its commit is applied, as it does with a strong table lock or a lock on
+// the catalog. Other transactions release their locks as soon as the commit has a Position in the log.
 func (tx *Tx) keepsLocks() bool { return len(tx.strongLocks) > 0 || tx.locksDefinitions }
 
 // awaitCommit waits until the append is durable, and then until it is applied, unless tx.acksEarly is set.
@@ -257,12 +266,14 @@ func (tx *Tx) awaitCommit(ctx context.Context, t *log.Ticket) (log.Position, err
 	wait := context.WithoutCancel(ctx)
 	if err := t.Wait(wait); err != nil {
 		tx.seq.forgetDefinitions(tx.catalogRecords)
-		if errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Conflict) || errs.Is(err, errs.Limit) { // nothing was written
+		// These kinds of errors guarantee that nothing was written. After any other, the outcome is unknown.
+		if errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Conflict) || errs.Is(err, errs.Limit) {
 			return log.Position{}, err
 		}
 		return log.Position{}, &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the outcome of the commit is not known", Err: err}
 	}
-	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures(), t.Time) // the next leadership term records any that are missing
+	// An error is ignored, because the next leadership term records any erasures that are missing.
+	_ = log.RecordErasures(wait, tx.seq.o.Log, tx.Erasures(), t.Time)
 	if tx.acksEarly {
 		return t.Position, nil
 	}
@@ -288,8 +299,9 @@ func (tx *Tx) partitions() func(log.TopicID) int32 {
 	}
 }
 
-// submit hands the append to the log. Under the same hold of the sequencer's mutex, it makes the rows and index entries visible to later
-// writers, and releases the locks unless keepsLocks. decoded has the append's rows.
+// submit hands the commit's append to the log. decoded has the append's rows. Under the same hold of the sequencer's mutex, submit makes
+// those rows and their index entries visible to later writers. It then releases the transaction's locks, unless they must be held until the
+// commit is applied (keepsLocks).
 func (tx *Tx) submit(ctx context.Context, a log.Append, decoded *ingest.Decoded) (*log.Ticket, error) {
 	s := tx.seq
 	departures, err := tx.listDepartures()
@@ -385,7 +397,8 @@ func (tx *Tx) noteOrdered(t *log.Ticket) {
 func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 	s, rel := tx.seq, changes[0].Relation
 	s.mu.lastWrite[rel.ID] = t.Position
-	// Nobody needs the rows by key yet if queries wait until this commit is applied (it is the barrier), and no snapshot is open.
+	// Indexing many rows by key is deferred if nobody needs them yet. That requires that no snapshot is open, and that this commit is
+	// acknowledged only once it is applied (it has set mu.barrier), so that queries never read its rows from memory.
 	hasNoReaders := s.mu.barrier == t.Position && len(s.mu.history.readers) == 0
 	switch {
 	case rel.Keyed() && len(changes) >= buffer.BatchChanges && hasNoReaders:
@@ -400,12 +413,13 @@ func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 		}
 	default:
 		s.noteUntrackedWrite(rel.ID, t.Position)
-		s.mu.producedAt = t.Position // Raw records may be for any topic.
+		// SQL can write raw records to any topic, so the write counts as a record produced into a table.
+		s.mu.producedAt = t.Position
 	}
 }
 
-// setEntriesPending notes the unique index entries of changed rows that the heap does not have yet. The
-// caller holds the sequencer's mutex.
+// setEntriesPending keeps the unique index entries of a submitted commit's rows in memory until they are applied, so that later writers find
+// them. It does the same for the revisions and tags of events. The caller holds the sequencer's mutex.
 func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 	for i := range decoded.Changes {
 		c := &decoded.Changes[i]

@@ -18,7 +18,8 @@ import (
 const (
 	// outcomeGrace is how long a canceled commit still waits for the log, before its outcome counts as unknown.
 	outcomeGrace = 2 * time.Second
-	// shutdownGrace replaces outcomeGrace when the session is terminated. It outlasts a deposed leader's wait for the outcome of its writes.
+	// shutdownGrace replaces outcomeGrace when the session is terminated. It is longer than the time for which a node that has lost its
+	// leadership waits to learn the outcome of its writes.
 	shutdownGrace = 6 * time.Second
 )
 
@@ -68,8 +69,8 @@ func (tx *Tx) awaitOrDetach(ctx context.Context, t *log.Ticket) bool {
 	return true
 }
 
-// awaitApplied waits until the heap has a durable append. The end of ctx cannot undo the append, so it ends the wait only while the
-// applier may be waiting for disk space.
+// awaitApplied waits until a durable append is applied to the tables. Canceling ctx cannot undo the append, so the wait normally continues.
+// A cancellation ends it only if the disk is full, where the applier may be unable to proceed.
 func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	err := tx.awaitHeap(ctx, t)
 	canceled := ctx.Err() != nil
@@ -87,9 +88,9 @@ func (tx *Tx) awaitApplied(ctx context.Context, t *log.Ticket) error {
 	return err
 }
 
-// awaitHeap waits until the append t is applied, including what the applier writes in the background: the rows of a large transaction,
-// which it reads from the write buffer, and the new indexes of an altered table. It does not wait for the initial rows of a new relation.
-// The session does, because a client must be able to cancel that wait.
+// awaitHeap waits until the append t is applied to the tables. That includes the applier's background writes: the rows of a large
+// transaction, which it reads from the write buffer, and the new indexes of an altered table. It does not include the initial rows of a new
+// relation. The session waits for those separately, because a client must be able to cancel that wait.
 func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	o := &tx.seq.o
 	if err := o.WaitApplied(ctx, t.Position); err != nil {
@@ -114,14 +115,17 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	return nil
 }
 
-// detach separates the transaction from its session. It keeps its locks and files until its append has failed or is applied.
+// detach separates a transaction from its session when the session stops waiting for the commit. A goroutine keeps the transaction's locks
+// and files until the append has failed or is applied.
 func (tx *Tx) detach(ctx context.Context, t *log.Ticket) {
 	s := tx.seq
 	s.mu.Lock()
-	tx.party = &LockOwner{PID: tx.party.PID} // the session's next transaction must wait for these locks too
+	// Locks of the same owner never conflict. A new owner makes the session's next transaction wait for these locks too.
+	tx.party = &LockOwner{PID: tx.party.PID}
 	s.mu.Unlock()
 	tx.outcomeKnown = make(chan struct{})
-	go func() { // the log completes every ticket, at the latest when it stops
+	// This goroutine always ends, because the log completes every ticket, at the latest when it stops.
+	go func() {
 		defer close(tx.outcomeKnown)
 		<-t.Done()
 		if t.Err() != nil {

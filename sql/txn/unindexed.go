@@ -9,9 +9,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// unindexedRows are the unapplied changes of one table in one append that are not yet indexed by key in Sequencer.mu.pending.
-// Most tables that clients produce into have no other writer, so their rows are indexed only when a transaction asks for
-// a row of the table.
+// unindexedRows holds the unapplied changes of one table in one append, before they are entered by key into the map Sequencer.mu.pending.
+// That work is deferred until a transaction asks for a row of the table, because most tables that Kafka clients produce into have no other
+// writer.
 type unindexedRows struct {
 	changes []ingest.RecordChange
 	ticket  *log.Ticket

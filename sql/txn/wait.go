@@ -43,7 +43,8 @@ var (
 	errYield = errors.New("the lock request gives way in a deadlock")
 )
 
-// blockers yields the transactions that w waits for. queued is true for one that does not hold the lock, but is ahead of w in a fair queue.
+// blockers yields the transactions that w waits for. The second value is true if the transaction does not hold the lock, and blocks w only
+// by being ahead of it in the queue.
 func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	return func(yield func(tx *Tx, queued bool) bool) {
 		for _, h := range l.holders {
@@ -66,8 +67,9 @@ func (l *lock) blockers(w *waiter) iter.Seq2[*Tx, bool] {
 	}
 }
 
-// queuesBehind reports whether a request must let an earlier one go first. It need not if the earlier one already waits for a lock that the
-// requesting session holds.
+// queuesBehind reports whether the request h must wait behind the earlier request ahead. It must if their modes conflict and the earlier
+// request wants to hold the lock. The exception is when h's session already holds a mode that blocks the earlier request, since the two
+// would then deadlock.
 func (l *lock) queuesBehind(h holder, ahead *waiter) bool {
 	if ahead.passive || !ahead.conflictsWith(h) {
 		return false
@@ -84,9 +86,9 @@ func (l *lock) isBlocked(w *waiter) bool {
 	return false
 }
 
-// enqueue puts w at the end of its lock's queue and breaks the cycles that this closes. A cycle that exists only through the order of a
-// queue is broken by letting a waiter jump the queue. Any other is a deadlock, which ends the wait of a waiter that can start over
-// (yieldsOnDeadlock), or else of w.
+// enqueue puts w at the end of its lock's queue, and breaks any cycle that this creates in the wait-for graph. A cycle that exists only
+// because of the order of a queue is broken by letting a waiter jump the queue. Any other cycle is a deadlock. Its victim is a waiter that
+// can start over (yieldsOnDeadlock) if there is one, and otherwise w.
 func (t *lockTable) enqueue(w *waiter) {
 	w.done, w.since = make(chan struct{}), time.Now()
 	l, p := t.locks.at(w.res), w.tx.party
@@ -114,8 +116,9 @@ func (t *lockTable) enqueue(w *waiter) {
 	}
 }
 
-// findCycle returns the waiters through which start waits for its own session, or nil. If queues is set, it also follows waits behind an
-// earlier request, and queuedWaiter is a waiter of the cycle that has such a wait.
+// findCycle searches the wait-for graph for a cycle that leads from start back to its own session. It returns the waiters in the cycle, or
+// nil. If the argument queues is false, only waits for lock holders are edges. Otherwise waits behind an earlier request count too, and
+// queuedWaiter is a waiter of the cycle that has such a wait, or nil.
 func (t *lockTable) findCycle(start *waiter, queues bool) (cycle []*waiter, queuedWaiter *waiter) {
 	seen := map[*LockOwner]bool{}
 	var follow func(w *waiter) bool
@@ -153,7 +156,8 @@ func (t *lockTable) removeWaiter(w *waiter) bool {
 	return true
 }
 
-// wakeWaiters ends, in queue order, the waits for a lock that nothing blocks any more. It deletes a lock without holders.
+// wakeWaiters goes through a lock's queue in order, and wakes each waiter that is no longer blocked. It removes the lock from the table if
+// no holder is left.
 func (t *lockTable) wakeWaiters(l *lock, res Resource) {
 	for i := 0; i < len(l.queue); {
 		w := l.queue[i]
@@ -187,7 +191,8 @@ func (tx *Tx) lock(ctx context.Context, res Resource, want modes, timeout time.D
 	return tx.requestLock(ctx, res, want, timeout, tx.yieldsOnDeadlock)
 }
 
-// requestLock is lock. If yieldsOnDeadlock is set, a deadlock ends its wait with errYield, so that the caller can start over.
+// requestLock takes a lock, waiting if necessary, and returns the modes that tx did not hold before. If yieldsOnDeadlock is set, a deadlock
+// ends the wait with errYield, so that the caller can start over.
 func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout time.Duration, yieldsOnDeadlock bool) (added modes, err error) {
 	s, h := tx.seq, holder{tx, want}
 	s.mu.Lock()
@@ -247,7 +252,9 @@ func (tx *Tx) wait(ctx context.Context, w *waiter, timeout time.Duration) (err e
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.locks.removeWaiter(w) { // Otherwise the lock table has ended the wait first, and its outcome counts.
+	// If w is still queued, the timeout or the cancellation has ended the wait. Otherwise the lock table has ended it first, and w.err is
+	// the outcome.
+	if s.mu.locks.removeWaiter(w) {
 		return err
 	}
 	return cmp.Or(w.err, tx.abortErr)
