@@ -13,11 +13,13 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file tells the analytical engine (DuckDB) where a relation's rows are. Tables, streams and mirrored views are read from the column
-// store: its segment files, its files of newer rows (tails), and the rows still in memory. A mirror is a view's copy in that store.
-// Temporary tables and views without a mirror are passed as an image, which is a copy in memory (image.go).
+// This file tells the analytical engine (DuckDB) where a relation's rows are. Tables and streams are read from the column store, a columnar
+// copy of their rows. That store has segment files, files with newer rows (tails), and the newest rows in memory. A materialized view is
+// read from there too if the store has a copy of it, called a mirror. Temporary tables and other views are passed as an image, which is a
+// copy in memory (image.go).
 
-// engineSource describes the rows of one relation in a version to the analytical engine. It may leave out rows that are outside the bounds.
+// engineSource tells DuckDB, the analytical engine, where to find the rows that a relation has in the snapshot v. bounds are the query's
+// limits on column values, and rows outside them may be left out.
 func (d *Stores) engineSource(ctx context.Context, v *version.Version, rel *catalog.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	src := &duck.Source{ID: uint64(rel.ID), Name: rel.Name, Columns: rel.RowSchema().Columns}
 	if rel.Temporary() {
@@ -31,7 +33,9 @@ func (d *Stores) engineSource(ctx context.Context, v *version.Version, rel *cata
 		}
 		return d.describeColumns(src, r, bounds)
 	case rel.Kind == catalog.MaterializedView:
-		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil { // The next version drops a damaged mirror.
+		// A view is read from its columnar copy (mirror) if it has an intact one. A damaged copy is skipped here, and the next version drops
+		// it.
+		if r, ok := v.Mirror(rel.ID); ok && r.Damage() == nil {
 			return d.describeColumns(src, r, bounds)
 		}
 		if d.Estimate(rel) > maxImageRows {
@@ -42,7 +46,8 @@ func (d *Stores) engineSource(ctx context.Context, v *version.Version, rel *cata
 	return nil, errs.New(errs.Internal, "the analytical engine does not read %s %q", rel.Kind, rel.Name)
 }
 
-// describeColumns describes the column store's snapshot of a relation to the engine, without the files that have no row within the bounds.
+// describeColumns fills src, DuckDB's description of a relation, with the files and in-memory rows of the column store snapshot r. It leaves
+// out the files that cannot have a row within the bounds.
 func (d *Stores) describeColumns(src *duck.Source, r *columnar.Relation, bounds []duck.Bound) (*duck.Source, error) {
 	if err := r.Damage(); err != nil {
 		return nil, err
@@ -63,7 +68,9 @@ func (d *Stores) describeColumns(src *duck.Source, r *columnar.Relation, bounds 
 	}
 	for _, t := range r.Tails {
 		if columnar.RecordsMayHold(ranges, t.Batches...) {
-			if t.Bytes > int64(d.o.Engine.MemoryLimit()) { // The engine would copy a wide default, which the rows share here, for each row.
+			// Rows can share one copy of a wide default value here, but DuckDB would copy it for each row. The row executor takes over if
+			// the rows would then not fit in DuckDB's memory.
+			if t.Bytes > int64(d.o.Engine.MemoryLimit()) {
 				return nil, asDeclined(&duck.Unsupported{Reason: "the newest rows of the column store are too large for its memory"})
 			}
 			path, size, err := t.File()
@@ -87,7 +94,8 @@ func (d *Stores) describeColumns(src *duck.Source, r *columnar.Relation, bounds 
 	return src, nil
 }
 
-// deletedRows describes the deleted rows of a file to the engine. The set only grows, so its size serves as its version.
+// deletedRows converts the bitmap of a file's deleted rows for DuckDB. The bitmap only grows, so its cardinality can serve as its version
+// number.
 func deletedRows(rows *roaring.Bitmap) duck.Deleted {
 	if rows == nil {
 		return duck.Deleted{}

@@ -20,23 +20,25 @@ import (
 // scans, but has a fixed cost to start and supports only some plans. If it cannot run a whole plan, it may still get parts of it
 // (delegate.go). Every choice has a reason, which EXPLAIN shows.
 
-// minEngineRows is the size of relations below which the row executor always answers.
+// minEngineRows is the total number of rows in a query's relations below which DuckDB is not used, unless the session forces it.
 const minEngineRows = 5000
 
 // engineStartCost is the analytical engine's fixed cost for each relation that it reads, and engineRowCost its cost for each row. Both are in
 // microseconds, like the costs of a physical.Plan.
 const engineStartCost, engineRowCost = 1500, 0.005
 
-// The engine also pays for each term of a long condition: to translate and plan it, and to evaluate it for a row. The elements of an IN list
-// are hashed, so they cost nothing per row. engineStartCost and engineRowCost cover the first ordinaryTerms.
+// These constants estimate what a long filter condition costs in DuckDB, in microseconds. engineTermCost is the cost to translate and plan
+// one term, and engineTermRowCost the cost to evaluate one term for one row. The elements of an IN list are hashed, so they have no cost per
+// row. The first ordinaryTerms terms are free, because engineStartCost and engineRowCost include them.
 const engineTermCost, engineTermRowCost, ordinaryTerms = 15, 0.001, 100
 
-// indexedAllowance favours a row executor's plan that scans no large relation whole: the plan is chosen even at up to this multiple of the
-// analytical engine's cost. The reasons are that the engine must wait until the column store has the latest commits, and that the cost of
-// such a plan does not grow with the relations.
+// indexedAllowance biases the choice of executor toward a row executor's plan that scans no large relation in full. Such a plan wins even if
+// it costs up to this many times as much as DuckDB. One reason is that DuckDB must first wait until the column store has the latest commits.
+// The other is that the cost of such a plan does not grow with the relations.
 const indexedAllowance = 4
 
-// maxImageRows is the most rows that a relation may have for the analytical engine to get an image of it, which is a copy in memory (image.go).
+// maxImageRows is the largest number of rows that are copied into memory so that DuckDB can read a relation which is not in the column store
+// (image.go).
 const maxImageRows = 1_000_000
 
 // findPlainScan returns the relation whose rows a plan merely lists, through projections and limits, or nil. Reading by column would save such a
@@ -56,7 +58,8 @@ type choice struct {
 	analytic   bool // the analytical engine answers the whole plan
 	reason     string
 	delegation *delegation // nil if the row executor answers alone
-	// distributed says that sub-plans run in the shards. The plan is split once its version is known.
+	// distributed says that sub-plans run on the shards. The plan is split into those sub-plans later, once the query has acquired its
+	// snapshot.
 	distributed bool
 }
 
@@ -106,10 +109,13 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	case rel == nil || forced == "analytic":
 	case r.singleRequest && rel.Kind == catalog.MaterializedView:
 		return choice{reason: "the view's rows are returned as they are read"}, nil
-	case rel.Events != nil: // The engine may reorder events, and reloading a dump assigns revisions in the order of its rows.
+	// The events of a keyed stream must keep their order, which DuckDB does not guarantee. Restoring a dump numbers them in the order of its
+	// rows.
+	case rel.Events != nil:
 		return choice{reason: "each key's events are returned in their order"}, nil
 	}
-	// The engine prefers the correlated form of the plan. If that does not translate, the row executor's form is tried.
+	// DuckDB does better with the plan in which scalar subqueries are still correlated. If that plan cannot be translated, the decorrelated
+	// plan of the row executor is tried.
 	d := s.newDelegation(r, r.correlated, args)
 	t, err := duck.Translate(d.plan, d.context)
 	if err != nil && r.correlated != r.optimized {

@@ -11,17 +11,19 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Deferred has the expressions with subqueries that a statement evaluates for each row that it writes, such as RETURNING (SELECT count(*)
-// FROM t). Their plan stays open during the writes, and reads the state from before them. Sessions may share a Deferred.
+// Deferred holds the compiled expressions with subqueries that a statement evaluates for each row that it writes, such as RETURNING (SELECT
+// count(*) FROM t). The subqueries run between the writes, but read the state from before the first write. Sessions may share a Deferred.
 type Deferred struct {
 	route *Route
-	// Evaluators need the context that OpenDeferred returns.
+	// Evaluators has one evaluator for each expression. They must be called with the expr.Ctx that Frame.OpenDeferred returns.
 	Evaluators []expr.Evaluator
 }
 
-// PrepareDeferred compiles expressions over a row, which may read the statement's WITH.
+// PrepareDeferred compiles expressions that a statement evaluates for each row that it writes. Their subqueries may read with, the bindings
+// of the statement's WITH clause.
 func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err error) {
-	// The expressions are planned as one row of VALUES, which reads the written row as an outer row, one level up.
+	// The expressions are planned as a VALUES list with one row. That list acts as a correlated subquery of the written row, so plan.Raise
+	// turns their column references into outer references.
 	values := &plan.Values{Rows: make([][]expr.Expr, 1)}
 	for _, e := range exprs {
 		values.Cols = append(values.Cols, plan.Column{Type: e.Type()})
@@ -41,20 +43,23 @@ func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err 
 	return d, err
 }
 
-// OpenDeferred fixes the state that the expressions read, and runs the data-modifying parts of WITH. Until end is called, the frame's
-// other queries read that state too, and do not run these parts again.
+// OpenDeferred takes the snapshot that the subqueries of d read, and runs the statement's data-modifying WITH queries. It returns the
+// context for d.Evaluators. Until the caller calls end, the frame's other queries read the same snapshot, and do not run those WITH queries
+// again.
 func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value) (ectx *expr.Ctx, end func() error, err error) {
 	for _, rel := range d.route.relations {
 		if err := s.session.Lock(ctx, rel, d.route.tableLock); err != nil {
 			return nil, nil, err
 		}
 	}
-	// The zero choice is the row executor alone. The evaluators are compiled already, so no part of the plan can go to the shards.
+	// The empty choice selects the row executor alone. The expressions are already compiled for it, so no part of the plan can be sent to
+	// the shards.
 	rows, err := s.runChoice(ctx, d.route, choice{}, args, skipDefinitionCheck)
 	if err != nil {
 		return nil, nil, err
 	}
-	if src := rows.src; src.heapSnapshot == nil && !src.borrowsState { // The frame's other queries share src.heapSnapshot, so it must be set even with a version.
+	// The statement's other queries find the shared state in src.heapSnapshot, so that field must be set even if src reads a version.
+	if src := rows.src; src.heapSnapshot == nil && !src.borrowsState {
 		if err = s.o.Sequencer.AwaitAcknowledged(ctx); err == nil {
 			src.heapSnapshot, err = s.o.Tables.Snapshot()
 		}

@@ -13,9 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A plan and the rows that it reads must have the same definitions. The catalog shows an append before the stores have it, and a statement
-// may wait for a lock or a version after it was planned. So a query first waits until the heap has applied its definitions, then fixes the
-// state that it reads, and then checks that the catalog has no newer definitions.
+// A query must read rows that fit the table definitions with which it was planned. They could differ in two ways: the catalog shows a change
+// before the stores have applied it, and a relation may be altered while a planned statement waits for a lock or a snapshot. So a query
+// first waits until the tables have applied its definitions, then takes its snapshot, and then checks that the catalog has no newer
+// definitions.
 
 // ErrRedefined is wrapped by the error of a statement whose relations were redefined after it was planned. A new plan succeeds.
 var ErrRedefined = errors.New("the plan is out of date")
@@ -48,8 +49,9 @@ func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Rela
 	return nil
 }
 
-// checkPinned fails if a name now means another relation or column than it does in the transaction's snapshot v. The transaction would read
-// rows that never existed under that name, or no rows. Relations that the transaction has defined itself are not checked.
+// checkPinned fails with 40001 if the name of a relation, or of one of its columns, refers to something else now than in the transaction's
+// snapshot v. The transaction would otherwise find no rows, or rows that never existed under that name. Relations that the transaction has
+// defined itself are not checked.
 func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
 		if v.Catalog.Version(rel.ID) == rel.Version || d.o.Catalog.Current().Version(rel.ID) != rel.Version {

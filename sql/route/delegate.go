@@ -18,9 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// delegation is one run of a plan that the analytical engine (DuckDB) answers in part or whole. The row executor always runs the plan, in
-// which each delegated part is an exec.Delegated leaf. If the engine declines a part at run time, the row executor computes that part
-// instead. Both executors read the same version.
+// delegation is one run of a plan that the analytical engine (DuckDB) answers in part or whole. The row executor always drives the run. Each
+// sub-plan that is delegated to DuckDB, called a part, appears in its plan as an exec.Delegated leaf. If DuckDB declines a part at run time,
+// the row executor computes that part instead. Both executors read the same version, which is a snapshot of all stores.
 type delegation struct {
 	frame   *Frame
 	route   *Route
@@ -28,9 +28,9 @@ type delegation struct {
 	// plan is what the row executor runs; parts are the sub-plans that its exec.Delegated leaves stand for.
 	plan  plan.Node
 	parts []plan.Node
-	// relations are those that the parts read.
+	// relations lists the relations that the sub-plans in parts read.
 	relations []*catalog.Relation
-	// version and rows are set before the plan runs.
+	// rows is the result of the whole query, and version is the snapshot that it reads. Both are set before the plan runs.
 	rows    *Rows
 	version *version.Version
 }
@@ -55,8 +55,8 @@ func (s *Frame) choosePartialDelegation(r *Route, args []row.Value, reason strin
 	return choice{reason: reason, delegation: d}
 }
 
-// mayDelegateParts reports whether a plan only reads, and scans a large relation. A plan that locks or changes rows must read the newest
-// ones, which a version does not have.
+// mayDelegateParts reports whether DuckDB may run some sub-plans of a query. The query must be read-only and scan a large relation. DuckDB
+// reads a snapshot, while a plan that locks or changes rows must see their newest versions.
 func (s *Frame) mayDelegateParts(r *Route) bool {
 	if s.o.Engine == nil || s.enclosing != nil || r.hasNestedQueries {
 		return false
@@ -65,14 +65,15 @@ func (s *Frame) mayDelegateParts(r *Route) bool {
 	return onlyReads && slices.ContainsFunc(r.paths, s.isLargeScan)
 }
 
-// isLargeScan reports whether the row executor may read much of a large relation here, and the engine could do that instead.
+// isLargeScan reports whether an access path of the row executor may read much of a large relation that DuckDB could scan instead.
 func (s *Reader) isLargeScan(path *physical.Path) bool {
 	rel := path.Of.Relation
 	readsMuch := path.Whole() || path.Cost > indexedAllowance*engineStartCost
 	return readsMuch && s.inVersion(rel) && s.Estimate(rel) >= minEngineRows
 }
 
-// inVersion reports whether a version gives the engine all rows that this session sees of a relation.
+// inVersion reports whether a version (a snapshot of the committed state) has exactly the rows that this session sees of a relation. That is
+// not so for a temporary table, a system catalog, or a relation that the open transaction has changed.
 func (s *Reader) inVersion(rel *catalog.Relation) bool {
 	stored := rel.IsTableOrStream() || rel.Kind == catalog.MaterializedView
 	if !stored || rel.Temporary() {
@@ -82,8 +83,8 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 	return tx == nil || !tx.Changed(rel.ID)
 }
 
-// delegateParts replaces sub-plans by leaves that the engine runs. If infallibleOnly is set, the engine gets only sub-plans that it cannot decline at run
-// time because of a value.
+// delegateParts returns the plan n with its sub-plans over large scans replaced by leaves that run in DuckDB. Some sub-plans may fail in
+// DuckDB at run time, depending on the values in their rows. If infallibleOnly is set, those stay with the row executor.
 func (d *delegation) delegateParts(n plan.Node, infallibleOnly bool) plan.Node {
 	cutter := duck.Cutter{Context: d.context}
 	cutter.Worth = func(scan *plan.Scan) bool {
@@ -102,8 +103,9 @@ func (d *delegation) delegateParts(n plan.Node, infallibleOnly bool) plan.Node {
 	return cutter.Cut(n)
 }
 
-// projectsScan reports whether a plan is only a projection over a scan, with an optional filter. If the analytical engine may fail partway
-// through a result (FailsLate), all rows are buffered until the end. Such a plan is then left to the row executor, which streams its rows.
+// projectsScan reports whether a plan is only a projection over a scan, with an optional filter. Callers keep such a plan from DuckDB if
+// DuckDB may fail partway through the result (Translated.FailsLate). All rows would have to be buffered in that case, while the row executor
+// can stream them.
 func projectsScan(n plan.Node) bool {
 	p, ok := n.(*plan.Project)
 	if !ok {
@@ -117,29 +119,33 @@ func projectsScan(n plan.Node) bool {
 	return ok
 }
 
-// newLeaf returns the plan node that runs a sub-plan (part) in the analytical engine. If the engine declines the part at run time, the row
-// executor runs byRows instead.
+// newLeaf returns a plan node that runs the sub-plan part, translated as t, in DuckDB. If DuckDB declines it at run time, the row executor
+// runs the equivalent plan byRows instead.
 func (d *delegation) newLeaf(part plan.Node, t *duck.Translated, byRows plan.Node) plan.Node {
 	d.parts, d.relations = append(d.parts, part), append(d.relations, t.Relations...)
 	return &exec.Delegated{Node: part, Executor: analyticalEngine, MayDeclineLate: t.FailsLate,
 		Start: func(ctx context.Context) (exec.Rows, error) { return d.start(ctx, t) },
 		Fallback: func() plan.Node {
 			d.rows.engine = rowExecutor
-			if t.Fallible { // A value may have caused the refusal, so the engine still gets the sub-plans that no value can fail.
+			// A value in the data may be why DuckDB has declined. It can still run the smaller sub-plans that cannot fail on any value.
+			if t.Fallible {
 				return d.delegateParts(byRows, true)
 			}
 			return byRows
 		}}
 }
 
-// requestMirrors requests a mirror, which is a copy by column, of each large view that the engine will read. It runs before the statement acquires
-// its version.
+// requestMirrors makes sure, as far as it can, that the column store has a copy (a mirror) of each large materialized view that DuckDB will
+// read. Views are normally stored by row, and DuckDB would otherwise need a copy in memory. It must run before the statement takes its
+// snapshot, because only later snapshots include a new mirror.
 func (d *delegation) requestMirrors(ctx context.Context) error {
 	for _, rel := range d.relations {
 		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.frame.Estimate(rel) < minEngineRows {
 			continue
 		}
-		if d.frame.txVersion == nil && d.frame.outerVersion == nil { // Wait for the view first, or Mirror could give up during a long step.
+		// Mirror gives up if the view stays busy with a batch of changes for long. So, unless the statement's snapshot is already fixed,
+		// first wait until the view has caught up.
+		if d.frame.txVersion == nil && d.frame.outerVersion == nil {
 			held, err := d.frame.acquire(ctx, true, rel)
 			if err == nil {
 				err = held.Release()
@@ -155,7 +161,8 @@ func (d *delegation) requestMirrors(ctx context.Context) error {
 	return nil
 }
 
-// prepare compiles the plan, and gives src a version if it has none.
+// prepare compiles the plan for the row executor. DuckDB can read only a version (a snapshot of all stores), so prepare acquires one for src
+// if it has none.
 func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value) (_ *exec.Prepared, err error) {
 	if src.version == nil {
 		if src.version, err = d.frame.acquire(ctx, d.route.readsViews, d.route.relations...); err != nil {
@@ -166,6 +173,7 @@ func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value)
 	return exec.PrepareIn(ctx, d.plan, &plannerEnvironment{frame: d.frame, ctx: ctx, route: d.route, args: args})
 }
 
+// start runs one translated sub-plan in DuckDB. An error that wraps exec.ErrDeclined makes the row executor run the sub-plan instead.
 func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows, err error) {
 	sources := make([]*duck.Source, len(t.Relations))
 	for i, rel := range t.Relations {
@@ -185,7 +193,8 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 	}
 	rows, err := d.frame.o.Engine.Query(ctx, t, sources)
 	if (exec.OutOfMemory(err) || errs.Is(err, errs.Unavailable)) && ctx.Err() == nil {
-		err = &duck.Unsupported{Reason: err.Error()} // No row has been returned yet, and the row executor can spill nearly anything.
+		// The row executor takes over. That is safe because no row has been returned yet, and it can spill nearly any operator to disk.
+		err = &duck.Unsupported{Reason: err.Error()}
 	}
 	if err != nil {
 		return nil, asDeclined(dataErrorAsUnsupported(err))
@@ -193,8 +202,9 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 	return engineRows{rows, t.FailsLate}, nil
 }
 
-// dataErrorAsUnsupported turns a data error of the engine into a refusal, so that the row executor decides. The engine may have failed on a deleted row,
-// or on a row that the row executor's order of evaluation never reaches.
+// dataErrorAsUnsupported turns a data exception of DuckDB (SQLSTATE class 22) into a duck.Unsupported, so that the row executor runs the
+// plan and decides whether the error is real. DuckDB may have failed on a deleted row, or on a row that the row executor's order of
+// evaluation never reaches.
 func dataErrorAsUnsupported(err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasPrefix(string(e.State), "22") {
 		return &duck.Unsupported{Reason: e.Message}
@@ -202,7 +212,8 @@ func dataErrorAsUnsupported(err error) error {
 	return err
 }
 
-// asDeclined turns the engine's refusal into the error at which the row executor takes over.
+// asDeclined converts a duck.Unsupported into an error that wraps exec.ErrDeclined, which makes the row executor run the sub-plan in place
+// of DuckDB. It returns other errors unchanged.
 func asDeclined(err error) error {
 	var unsupported *duck.Unsupported
 	if !errors.As(err, &unsupported) {
@@ -213,10 +224,12 @@ func asDeclined(err error) error {
 	return e
 }
 
-// engineRows are the rows of one part.
+// engineRows is the result of a sub-plan that DuckDB runs. It converts DuckDB's errors so that the row executor can take over.
 type engineRows struct {
 	*duck.Rows
-	buffersResult bool // no row is passed on before the last has come
+	// buffersResult says that the row executor buffers the whole result before it uses any row, so it can still take over after a data
+	// error.
+	buffersResult bool
 }
 
 func (r engineRows) Next() ([]row.Row, error) {

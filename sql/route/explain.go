@@ -29,10 +29,11 @@ type Explanation struct {
 	frame   *Frame
 	options ExplainOptions
 	st      plan.Statement
-	// runs has the statement's own query under the key nil, and the query of each data-modifying WITH under its statement.
+	// runs has the queries of the explained statement. The key nil has the main query, and each data-modifying WITH statement is the key of
+	// its own query.
 	runs map[plan.Statement]*explainedRun
-	// reads, parts and views are sections of the output. reads says which state the query reads, parts describes what other executors run, and
-	// views describes the circuits of materialized views.
+	// These fields are sections of the output. The field reads says which snapshot the query reads, parts shows the sub-plans that run in
+	// DuckDB or on the shards, and views shows the circuits of the materialized views.
 	reads     string
 	parts     []string
 	views     []viewCircuit
@@ -57,7 +58,8 @@ type viewCircuit struct {
 	lines []string
 }
 
-// Explain plans a statement. With Analyze, the queries that the frame runs afterwards are counted for the Explanation.
+// Explain plans a statement and returns its Explanation. With the option Analyze, the caller then runs the statement in the same frame, and
+// the Explanation collects the row counts and times of its queries.
 func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (*Explanation, error) {
 	e := &Explanation{frame: s, options: o, st: st, runs: map[plan.Statement]*explainedRun{}}
 	if o.Analyze {
@@ -130,7 +132,8 @@ func (e *Explanation) Text() (out []string) {
 	switch {
 	case run == nil:
 		out = []string{"Utility: " + e.st.Tag()}
-	case queryOf(e.st) == nil: // such as CREATE TABLE AS, which has run a query
+	// This is a utility statement that has run a query, such as CREATE TABLE AS.
+	case queryOf(e.st) == nil:
 		out = append([]string{"Utility: " + e.st.Tag()}, indent(e.planLines(run))...)
 	case modifies:
 		out = append([]string{"Route: " + routeName(run.choice) + ", then one append to the log", modifyTitle(m)}, indent(e.planLines(run))...)

@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file writes EXPLAIN (FORMAT JSON). It converts the tree of steps from explainsteps.go into PostgreSQL's plan nodes and keys, and adds
+// keys for what PostgreSQL lacks, such as the executor, the shards and the circuits of materialized views.
+
 // jsonObject is a JSON object that keeps the order of its members.
 type jsonObject []jsonMember
 
@@ -99,7 +102,8 @@ func (e *Explanation) JSON() (string, error) {
 	return strings.TrimSpace(b.String()), err
 }
 
-// statementStep puts the step that writes above the query of a statement that changes rows.
+// statementStep returns the root step of the explained statement, given the step of its query. For a statement that changes rows, that is a
+// new step for the write (PostgreSQL's ModifyTable), with the query as its input.
 func (e *Explanation) statementStep(query *step) *step {
 	if _, modifies := e.st.(plan.Modification); !modifies {
 		return query
@@ -119,7 +123,8 @@ func (s *step) fallbacks(list []string) []string {
 	return list
 }
 
-// foldIntoInput merges a step for which PostgreSQL has no plan node into its input. It keeps the step's subplans and times.
+// foldIntoInput merges a step for which PostgreSQL has no plan node, such as a projection, into its input step. The merged step keeps the
+// subplans and times of s. Any other step is returned unchanged.
 func (s *step) foldIntoInput() *step {
 	switch s.Node.(type) {
 	case *plan.Project, *plan.With, *plan.Secured:
@@ -190,7 +195,8 @@ func (e *Explanation) node(s *step, relationship string) jsonObject {
 	return o
 }
 
-// arrayDetails are the details that are arrays in JSON. A name that repeats adds to its array.
+// arrayDetails has the names of the plan properties that EXPLAIN (FORMAT JSON) writes as arrays. If a step repeats such a property, its
+// values are joined into one array.
 var arrayDetails = map[string]bool{"Output": true, "Sort Key": true, "Group Key": true, "Distinct Key": true, "Aggregates": true, "Call": true}
 
 func (s *step) properties() (o jsonObject) {
@@ -214,7 +220,8 @@ func (s *step) properties() (o jsonObject) {
 	return o
 }
 
-// identity is the node type, with the members that complete it.
+// identity returns the first members of a step's JSON object: PostgreSQL's "Node Type", and the keys that qualify it, such as "Join Type" or
+// "Relation Name".
 func (s *step) identity() jsonObject {
 	typed := func(name string, more ...jsonMember) jsonObject {
 		return append(jsonObject{{"Node Type", name}}, more...)

@@ -28,12 +28,14 @@ type explainedRun struct {
 	route    *Route
 	choice   choice
 	estimate func(plan.Node) float64
-	// plans begins with the plan that runs, whose leaves may stand for other executors. The fallback plans of those leaves follow.
+	// plans[0] is the row executor's plan, whose leaves may stand for sub-plans that DuckDB or the shards run. If DuckDB has declined a
+	// sub-plan, the plan that the row executor ran in its place follows.
 	plans   []*physical.Plan
 	profile *exec.Profile
 }
 
-// prepareProfiled compiles a query with counters. A statement that starts again after a conflict is shown with its last attempt.
+// prepareProfiled compiles a query with the counters of EXPLAIN ANALYZE, and registers it in e.runs. part is the data-modifying WITH
+// statement that the query belongs to, or nil. If a statement restarts after a conflict, its last attempt replaces the earlier ones.
 func (e *Explanation) prepareProfiled(ctx context.Context, part plan.Statement, r *Route, c choice, args []row.Value, rows *Rows) (program *exec.Prepared, err error) {
 	env := &plannerEnvironment{frame: e.frame, ctx: ctx, route: r, args: args}
 	run := &explainedRun{route: r, choice: c, estimate: physical.Estimator(env), plans: []*physical.Plan{r.program.Plan()}}
@@ -45,7 +47,8 @@ func (e *Explanation) prepareProfiled(ctx context.Context, part plan.Statement, 
 	return program, err
 }
 
-// plannedStep returns the planner's step for an operator. An operator inside a part that another executor runs has only an estimate of its rows.
+// plannedStep returns the physical planner's data for the operator n. The planner has none for an operator that DuckDB or a shard runs, so
+// the result then has only an estimated row count.
 func (run *explainedRun) plannedStep(n plan.Node) physical.Step {
 	for _, p := range run.plans {
 		if s := p.Step(n); s.Rows > 0 {
@@ -55,7 +58,7 @@ func (run *explainedRun) plannedStep(n plan.Node) physical.Step {
 	return physical.Step{Rows: run.estimate(n)}
 }
 
-// profiledSource counts what is read through it.
+// profiledSource wraps the row executor's source, and counts the rows that are read from it for EXPLAIN ANALYZE.
 type profiledSource struct {
 	*source
 	profile *exec.Profile
@@ -69,7 +72,7 @@ func (s profiledSource) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Ite
 	return s.profile.Scan(q, func() (exec.Iterator, error) { return s.source.Scan(ctx, q) })
 }
 
-// step is an operator with its numbers, for both formats.
+// step is one operator in the output of EXPLAIN, with its estimate and actual counts. The text and JSON formats both print a tree of steps.
 type step struct {
 	*plan.Step
 	inputs   []*step
@@ -79,15 +82,18 @@ type step struct {
 	fallback         string
 	index            string
 	estimate         int64
-	// hasCounts is false without ANALYZE, inside a part that another executor has run, and below row security.
+	// hasCounts says that the step's actual row counts and times are shown. They are not shown without ANALYZE, inside a sub-plan that
+	// DuckDB or a shard has run, or where they would reveal rows that row security hides.
 	hasCounts bool
-	// seesHiddenRows says that the step is below row security.
+	// seesHiddenRows says that the step runs before the row security policies filter its rows, so it also processes rows that the role may
+	// not see.
 	seesHiddenRows bool
-	// own has the counts of the step's Node, and out the counts after the step's filter has been applied.
+	// The field own has the counts of the step's operator. The field out has the counts after the step's filter, if any, has been applied.
 	out, own exec.Counts
 }
 
-// steps describes a run.
+// steps returns the tree of steps for one query. In place of a delegated leaf, it shows the leaf's sub-plan, or the plan that the row
+// executor ran because DuckDB declined.
 func (e *Explanation) steps(run *explainedRun) *step {
 	d := plan.Display{Indexes: run.plans[0].IndexNames(), Split: run.profile.Split}
 	d.Replace = func(n plan.Node) plan.Node {
@@ -106,8 +112,8 @@ func (e *Explanation) steps(run *explainedRun) *step {
 	return e.annotate(run, plan.Describe(run.plans[0].Root, d), d, rowExecutor)
 }
 
-// otherMethod handles an adaptive join, which may switch between index lookups and a hash table. It describes the join's right side under the
-// method that the plan does not show, if that method has run. Otherwise it returns nil.
+// otherMethod is for an adaptive join, which may switch at run time from index lookups to a hash table. The plan shows only one of the two
+// methods. If the other method has run too, otherMethod returns the join's right input under that method. Otherwise it returns nil.
 func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 	a := run.plannedStep(n).Adaptive
 	if a == nil {
@@ -125,8 +131,8 @@ func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 	return s
 }
 
-// annotate adds estimates, counts and executors to a step and its inputs. executor is that of the parent. s.Replaces has the delegated
-// leaves in whose place the step is shown.
+// annotate adds estimates, actual counts and executors to the step s and its inputs. The argument executor is that of the parent step. If s
+// is shown in place of delegated leaves (s.Replaces), their executor and counts apply to it.
 func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, executor string) *step {
 	out := &step{Step: s, executor: executor, hasCounts: e.options.Analyze && executor == rowExecutor}
 	if s.Modify != nil {
@@ -168,7 +174,8 @@ func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, 
 	return out
 }
 
-// hideCountsOfInputs is for the steps that apply policies. Their counts would tell whether a hidden row has some value.
+// hideCountsOfInputs hides the actual counts of all steps below s, which applies row security policies. Those counts would reveal whether a
+// hidden row has some value.
 func (s *step) hideCountsOfInputs() {
 	for _, in := range s.inputs {
 		in.hasCounts, in.seesHiddenRows = false, true
@@ -184,14 +191,14 @@ func reasonOf(declined error) string {
 	return declined.Error()
 }
 
-// perLoop is an average over the loops, as PostgreSQL reports rows.
+// perLoop returns n divided by the number of times that the step has run, rounded, which is how PostgreSQL reports row counts.
 func (s *step) perLoop(n int64) int64 { return (n + s.out.Loops/2) / max(1, s.out.Loops) }
 
 func (s *step) timePerLoop(d time.Duration) float64 {
 	return milliseconds(d / time.Duration(max(1, s.out.Loops)))
 }
 
-// counters are the numbers that only some steps have.
+// counters returns the EXPLAIN ANALYZE counts that only some kinds of steps have, such as "Rows Read" and "Rows Removed by Filter".
 func (s *step) counters() (list jsonObject) {
 	_, scans := s.Node.(*plan.Scan)
 	if scans && s.executor == analyticalEngine && s.own.Offered > 0 {

@@ -15,33 +15,39 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file starts a query. Frame.Open locks the relations, waits for their definitions, picks a physical plan and chooses the executor.
-// runChoice then acquires the version if the query needs one, builds the source from which the row executor reads, and returns the Rows.
+// This file starts a query. Frame.Open locks the relations, waits until their definitions are applied, picks a physical plan and chooses the
+// executor. runChoice then fixes the state that the query reads, builds the source from which the row executor gets its rows, and returns
+// the Rows. That state is a version (a snapshot of all stores at one Position) if the query needs one, and otherwise the newest rows of the
+// tables.
 
 // Statement is what a query needs from the statement that it is part of.
 type Statement interface {
-	// Expression returns the context of expressions. held is the version that the query reads, or nil.
+	// Expression returns the context in which the query's expressions are evaluated. held is the snapshot that the query reads, or nil.
 	Expression(args []row.Value, held Version) *expr.Ctx
 	// Modify runs a data-modifying WITH in the frame inner, and returns the rows of its RETURNING.
 	Modify(ctx context.Context, inner Frame, st plan.Statement, args []row.Value) ([]row.Row, error)
 }
 
-// Frame is the reading state of one statement. A statement inside another gets a frame of its own, so it cannot disturb its caller.
+// Frame holds what the queries of one running statement share, such as the snapshot that they must read. A nested statement gets a Frame of
+// its own, so it cannot disturb its caller.
 type Frame struct {
 	*Reader
 	statement Statement
-	// Finite applies the bounds of a materialized view to the query (exec.Options.Finite).
+	// Finite bounds the query's recursions and generated series, as for a materialized view, whose query nobody would cancel
+	// (exec.Options.Finite).
 	Finite bool
-	// outerVersion is the version that the query must read: that of the statement whose function runs it, or that of Reader.Fix. It may be nil.
+	// outerVersion, if not nil, is the snapshot that the query must read. It comes from the calling statement if the query runs inside a
+	// function, or from Reader.Fix.
 	outerVersion Version
-	// enclosing is the source of the enclosing statement, as when this frame runs a part of its WITH, or nil. All parts of one statement read the
-	// same state (PostgreSQL 7.8.4).
+	// enclosing is the row source of the enclosing statement, as when this frame runs one of its data-modifying WITH queries, or nil. It is
+	// shared because all parts of a statement must read the same snapshot (section 7.8.4 of PostgreSQL's manual).
 	enclosing *source
 	// moment is the snapshot of the tables that the queries of a stable function share with its caller, or nil.
 	moment *Moment
-	// cteRows are the rows of the earlier data-modifying parts of that WITH.
+	// cteRows has the RETURNING rows of the statement's data-modifying WITH queries that have already run.
 	cteRows exec.Given
-	// workerEffort is set in a worker, which reads its own shard for a coordinator. It counts the rows that are read.
+	// workerEffort is set only when this node runs a sub-plan on its own shard for another node's query. It counts the rows that the
+	// sub-plan reads.
 	workerEffort *dist.Effort
 	// analysis collects what the statement does, for EXPLAIN ANALYZE; it may be nil. cteStatement is the data-modifying WITH that the frame runs, or nil.
 	analysis     *Explanation
@@ -53,8 +59,8 @@ func (s *Reader) Frame(st Statement) Frame {
 	return Frame{Reader: s, statement: st, outerVersion: s.fixedVersion}
 }
 
-// Within makes the frame read the version of the statement whose function runs it, or a new one if that has none.
-// The caller calls release after the query.
+// Within prepares the frame for a query inside a function. The query will read held, the snapshot of the calling statement. If that is nil
+// and the session has no fixed snapshot, Within acquires a new one. The caller must call release after the query.
 func (s *Frame) Within(ctx context.Context, held Version) (release func(), err error) {
 	if s.outerVersion = cmp.Or(held, s.fixedVersion); s.outerVersion != nil {
 		return func() {}, nil
@@ -62,15 +68,18 @@ func (s *Frame) Within(ctx context.Context, held Version) (release func(), err e
 	if s.outerVersion, err = s.acquireVersion(ctx, &Route{hasNestedQueries: true}); err != nil {
 		return nil, err
 	}
-	return func() { _ = s.outerVersion.Release() }, nil // nothing is written through it
+	// An error of Release is ignored, because the snapshot was only read.
+	return func() { _ = s.outerVersion.Release() }, nil
 }
 
 // Open locks the relations of a query, chooses its executor and starts it. Its error may be ErrRedefined.
 func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
-	if s.fixedVersion != nil { // no later definition concerns the version, so there is nothing to lock or to wait for
+	// The session reads one fixed snapshot, which later DDL cannot affect, so there is nothing to lock or to wait for.
+	if s.fixedVersion != nil {
 		return s.OpenByRow(ctx, r, args)
 	}
-	if r.tableLock != txn.AccessShare { // the locks of the tables must last as long as those of their rows
+	// The query locks rows. It needs a transaction, so that its table locks last as long as its row locks.
+	if r.tableLock != txn.AccessShare {
 		s.session.Begin()
 	}
 	for _, rel := range r.relations {
@@ -98,7 +107,8 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	return s.runChoice(ctx, r, c, args, checkDefinitions)
 }
 
-// OpenByRow runs a part of a statement that has begun, in the row executor alone.
+// OpenByRow starts a query without DuckDB, in the row executor. It is for a query within a statement that is already running, so unlike Open
+// it takes no table locks and does not check for newer definitions.
 func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Rows, error) {
 	r, err := s.Plan(ctx, r, args)
 	if err != nil {
@@ -107,14 +117,14 @@ func (s *Frame) OpenByRow(ctx context.Context, r *Route, args []row.Value) (*Row
 	return s.runChoice(ctx, r, choice{distributed: s.isDistributed(r)}, args, skipDefinitionCheck)
 }
 
-// The values of the argument check of runChoice.
+// These constants name the values of runChoice's argument check.
 const (
 	checkDefinitions    = true
 	skipDefinitionCheck = false
 )
 
-// runChoice runs a route in the row executor, which takes the rows of delegated sub-plans from the analytical engine or the shards. With
-// check, it fails when the plan is older than the state that it reads.
+// runChoice starts a query with the executors that c selects. The row executor always drives it, and takes the rows of delegated sub-plans
+// from DuckDB or the shards. If check is set, runChoice fails with ErrRedefined when a relation was altered after the query was planned.
 func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value, check bool) (_ *Rows, err error) {
 	if c.delegation != nil {
 		if err := c.delegation.requestMirrors(ctx); err != nil {
@@ -128,7 +138,8 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	}
 	if c.distributed {
 		src.singleRead = false
-		for _, rel := range r.relations { // other nodes read for the transaction
+		// Other nodes read on behalf of the transaction and record nothing in it, so its reads are recorded here.
+		for _, rel := range r.relations {
 			src.trackRead(ctx, rel)
 		}
 		if c.delegation, err = s.distribute(ctx, r, args, src); err != nil {
@@ -170,7 +181,8 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	if err := s.start(ctx, r, program, args, rows); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
-	// The definitions are checked after the one read. It happens now, while the caller can still plan the statement again.
+	// A query that reads only once takes no snapshot, and checks for concurrent DDL after that read. Its first batch is therefore fetched
+	// here, while the caller can still plan the statement again.
 	if src.needsDefinitionCheck {
 		rows.prefetched = true
 		if rows.first, rows.firstErr = rows.rows.Next(); errors.Is(rows.firstErr, ErrRedefined) {
@@ -195,7 +207,8 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	if rows.profile != nil {
 		from = profiledSource{src, rows.profile}
 	}
-	if src.cut == nil || plan.Modifies(r.node) { // Only a query across shards that changes nothing may start again.
+	// A query across shards restarts if it loses a node, unless it changes rows. No other query restarts.
+	if src.cut == nil || plan.Modifies(r.node) {
 		rows.rows, err = program.Run(ctx, from, ectx, o)
 	} else {
 		rows.rows, err = startRestartable(func() (exec.Rows, error) { return program.Run(ctx, from, ectx, o) })
@@ -203,9 +216,11 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 	return err
 }
 
-// acquireVersion acquires the version that a statement must read, and fails if one of its views has stopped or has faults. A version is the
-// state of all stores at one Position. It returns nil if the newest rows of tables are enough. In that case, with miracledb.read = latest,
-// it first waits until the tables have everything that was durable when the statement began.
+// acquireVersion acquires the version (the snapshot of all stores at one Position) that a statement must read. It fails if a materialized
+// view that the statement reads has stopped, or has rows on which its query fails.
+//
+// It returns nil if the statement can read the newest rows of tables instead. With miracledb.read = latest, it then first waits until the
+// tables have everything that was durable when the statement began.
 func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	h, err := s.acquireAfterExchange(ctx, r)
 	if h != nil && r.readsViews {
@@ -226,7 +241,8 @@ func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	return h, nil
 }
 
-// acquireUnchecked chooses and acquires the version, without checking the state of the views in it.
+// acquireUnchecked chooses and acquires the snapshot that a statement must read, or returns nil if it needs none. Unlike acquireVersion, it
+// does not check that the materialized views in the snapshot are readable.
 func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error) {
 	if s.outerVersion != nil {
 		return s.outerVersion.Retain(), nil

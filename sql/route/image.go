@@ -21,14 +21,19 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// DuckDB, the analytical engine, normally reads the column store. A temporary table, or a materialized view without a copy in that store, is
+// passed to it as an image instead: a copy of the relation's rows as Arrow records in memory. This file builds images, and caches each one
+// until its relation changes.
+
 const (
-	// imageRows is the size of an image's records: what the engine's table function takes at once.
+	// imageRows is the number of rows in each Arrow record of an image, which is as many as DuckDB's table function takes at once.
 	imageRows = 2048
-	// minCachedRows is the number of rows under which an image is sent with each query.
+	// minCachedRows is the number of rows from which DuckDB caches an image. A smaller image is sent again with each query.
 	minCachedRows = 256
-	// imageIdle is how long an image is kept without a query.
+	// imageIdle is how long an unused image stays in the cache.
 	imageIdle = 10 * time.Minute
-	// An image may take 1/imageShare of the queries' memory. Sending it to the engine takes two more copies.
+	// One image may take 1/imageShare of the memory for queries. The share is small because sending an image to DuckDB makes two more copies
+	// of it.
 	imageShare = 4
 	// The cache has room for keptImages images of the greatest size.
 	keptImages = 2
@@ -36,7 +41,7 @@ const (
 
 var errLargeImage = &duck.Unsupported{Reason: "a relation without a copy by column is too large for an image in memory"}
 
-// imageSerial numbers images for the engine's cache.
+// imageSerial generates the unique keys under which DuckDB caches images, the in-memory copies of relations.
 var imageSerial atomic.Uint64
 
 // imageCache caches the images of relations. An image is a copy of a relation's rows as Arrow records in memory. The analytical engine reads
@@ -50,17 +55,19 @@ type imageCache struct {
 	}
 }
 
-// image has a relation's rows as of its last change, which was at the Position changed.
+// image is a copy of a relation's rows as Arrow records, for DuckDB. The field changed is the Position of the relation's last change in the
+// copy.
 type image struct {
 	duck.Inline
 	nan      []int // the decimal columns that have a NaN, which DuckDB cannot represent
 	changed  log.Position
 	size     limit.Bytes
-	lastUsed time.Time // guarded by images.mu
+	lastUsed time.Time // guarded by imageCache.mu
 }
 
-// fill gives src an image of the rows that r has of a relation. changed is the Position of the relation's last change, and a cached image of
-// that Position is reused. The records are freed when nothing refers to them.
+// fill gives DuckDB's source src an in-memory copy (an image) of a relation's rows, which it reads from r. The argument changed is the
+// Position of the relation's last change, and a cached image with that Position is reused. The image needs no release, since it is freed
+// when nothing refers to it.
 func (im *imageCache) fill(ctx context.Context, src *duck.Source, r heap.Reader, rel *catalog.Relation, changed log.Position) error {
 	im.mu.Lock()
 	have := im.mu.byID[rel.ID]
@@ -77,7 +84,8 @@ func (im *imageCache) fill(ctx context.Context, src *duck.Source, r heap.Reader,
 	return nil
 }
 
-// keep notes the use of an image, and drops those that are idle, and the least recently used ones that exceed the cache.
+// keep caches an image, unless the cache has a newer one for the relation, and marks it as used. It then evicts the images that have been
+// unused for imageIdle, and the least recently used ones while the cache is too large.
 func (im *imageCache) keep(id delta.RelationID, used *image) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -120,7 +128,8 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 	it := r.Scan(rel.ID, nil, nil, false)
 	for err == nil && it.Next() {
 		times, encoded := int64(1), it.Value()
-		if !rel.Keyed() { // Equal rows are stored once, with their number.
+		// A relation without a key stores equal rows once, together with their count.
+		if !rel.Keyed() {
 			times, encoded, err = heap.SplitWeight(encoded)
 		}
 		if err == nil {

@@ -55,10 +55,11 @@ func (m *Moment) Close() {
 	}
 }
 
-// ReadAt makes the frame's queries read a moment, unless one of their relations was defined after it.
+// ReadAt makes the frame's queries read the snapshot m. A query ignores m if one of its relations was created or altered after m was taken.
 func (s *Frame) ReadAt(m *Moment) { s.moment = m }
 
-// sharedSource returns the source whose state a query must read, or nil.
+// sharedSource returns the source whose snapshot a query must share: that of the enclosing statement, or else the one set by ReadAt. It
+// returns nil if the query takes its own snapshot.
 func (s *Frame) sharedSource(r *Route) *source {
 	if s.enclosing != nil || !s.moment.Open() {
 		return s.enclosing

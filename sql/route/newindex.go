@@ -14,11 +14,13 @@ import (
 // first scan that needs such an index therefore builds its entries from the committed rows, in the store of temporary tables. The
 // transaction's own rows overlay those entries, as they do for any index.
 
-// newIndex names the entries of an index that the transaction has created.
+// newIndex describes the temporary entries of an index that the open transaction has created. They serve its scans until the commit builds
+// the real index.
 type newIndex struct {
 	rel   *catalog.Relation // the definition that the entries were computed with
 	index delta.RelationID
-	// entries is their id in the store of temporary tables, and at the Position of the rows that they describe.
+	// entries is the id under which the store of temporary tables keeps the index entries. at is the Position of the table's rows that those
+	// entries reflect.
 	entries delta.RelationID
 	at      delta.Position
 }
@@ -28,7 +30,8 @@ func hasUncommittedDefinition(rel *catalog.Relation) bool {
 	return rel.Kind == catalog.Table && rel.Since.IsZero()
 }
 
-// withNewIndex returns a reader of the same rows that also has the entries of a new index.
+// withNewIndex wraps rows, a reader of a table, so that it can also scan the index x, which the open transaction has created. It builds the
+// index entries on first use, and again if the table's definition or committed rows have changed.
 func (s *Reader) withNewIndex(ctx context.Context, rows heap.Reader, rel *catalog.Relation, x *catalog.Index) (heap.Reader, error) {
 	at := rows.Position()
 	if rel.Temporary() {

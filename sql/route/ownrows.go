@@ -19,7 +19,7 @@ import (
 // A transaction's uncommitted changes are not in the heap. The iterators in this file overlay them on a scan: they add the rows that the
 // transaction has written, hide those that it has changed or truncated, and imitate an index that the heap does not have.
 
-// scanWithOwnRows scans the heap with the transaction's own rows in the place of those that they replace.
+// scanWithOwnRows scans a relation's stored rows and overlays the transaction's uncommitted changes on them.
 func (s *source) scanWithOwnRows(ctx context.Context, h *exec.HeapSource, q *exec.ScanRequest) (exec.Iterator, error) {
 	rel := q.Relation
 	if !s.own.Changed(rel.ID) {
@@ -29,7 +29,8 @@ func (s *source) scanWithOwnRows(ctx context.Context, h *exec.HeapSource, q *exe
 	if q.Ordered || !q.Whole() || !s.own.Dense(rel.ID) {
 		return h.Scan(ctx, q)
 	}
-	// The scan wants all rows in any order, so own rows that have spilled to disk are read in the order of their file, without a sort.
+	// The scan wants all rows in any order, and the transaction's changes have spilled to disk. They are returned first, in the order of
+	// their file, which avoids a sort. The stored rows that they replace are then skipped.
 	h.Own = maskOnlyRows{h.Own}
 	it, err := h.Scan(ctx, q)
 	return &ownRowsFirst{first: &ownRows{s.own.Read(rel.ID)}, second: it}, err
@@ -74,7 +75,8 @@ type sortingIterator struct {
 	next   spill.Cursor
 }
 
-// fill sorts all rows of an iterator. Rows with equal entries keep their order, or reverse it as a backward scan of the index does.
+// fill reads all rows of an iterator and sorts them by the columns of the index q.Index. Rows with equal values keep their input order. For
+// a backward scan (q.Reverse) the whole order is reversed, as in a real index.
 func (o *sortingIterator) fill(it exec.Iterator, q *exec.ScanRequest) error {
 	var key, value []byte
 	for serial := uint64(0); ; {
@@ -123,7 +125,8 @@ func (o *sortingIterator) Close() error {
 	return nil
 }
 
-// boundsFilter yields the rows that are in a request's index and within its bounds.
+// boundsFilter imitates an index scan over a full scan. It passes on only the rows that the index q.Index would contain and that lie within
+// the bounds of q.
 type boundsFilter struct {
 	exec.Iterator
 	q     *exec.ScanRequest
@@ -166,7 +169,7 @@ func (o *ownRows) Next() ([]row.Row, error) {
 	}
 }
 
-// ownRowsFirst yields the transaction's own rows, then others.
+// ownRowsFirst yields the rows that the transaction has written (first), and then the stored rows (second).
 type ownRowsFirst struct {
 	first     *ownRows
 	second    exec.Iterator
@@ -185,13 +188,14 @@ func (c *ownRowsFirst) Next() ([]row.Row, error) {
 
 func (c *ownRowsFirst) Close() error { return c.second.Close() }
 
-// truncatedReader is the heap for a scan of a table that the transaction has truncated.
+// truncatedReader finds no rows. It replaces the reader of the stored rows when the transaction has truncated the table but not yet
+// committed.
 type truncatedReader struct{ heap.Reader }
 
 // noKeys is used as both bounds of a scan, which makes its range empty.
 var noKeys = []byte{0}
 
-// Get hides the candidates of an inverted index, whose scan sets its own bounds.
+// Get finds no row. A scan of an inverted index sets its own bounds and so may still find entries, whose rows are hidden here.
 func (truncatedReader) Get(delta.RelationID, []byte) ([]byte, bool, error) { return nil, false, nil }
 
 func (e truncatedReader) Scan(rel delta.RelationID, _, _ []byte, reverse bool) *heap.Iterator {

@@ -20,16 +20,19 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file reads an earlier state, for a session that has set miracledb.as_of. Tables and views are rebuilt from the heap's undo records,
-// which have the previous values of rows, and raw topics are read from the log. Streams are read from the column store, without the rows
-// that were appended since. The present definitions are used, and a query fails where they do not fit the earlier rows. A view's rows are
-// known only at a mark, which is the recorded end of a tick.
+// This file reads an earlier state, for a session that has set miracledb.as_of. Tables and views are rebuilt from undo records, which have
+// the previous values of rows. Topics without a schema are read from the log. Streams are read from the column store, without the rows that
+// were appended since. The present definitions are used, and a query fails where they do not fit the earlier rows.
+//
+// A materialized view's earlier rows are known only at the recorded ends of ticks, which are called marks. A view that takes several ticks
+// in one step has no state at the marks between them. A query with views therefore reads the last suitable mark (endOfTick).
 
-// maxHiddenRows bounds the rows that pastStream must hide by their hashes, which it holds in memory. These are rows from after the moment that
-// is read, which an earlier release has stored without their Positions.
+// maxHiddenRows bounds the row hashes that a query of a stream's past holds in memory. An earlier release stored rows without their
+// Positions, so pastStream can exclude those that are too new only by their hashes.
 const maxHiddenRows = 4_000_000
 
-// longestTick is how far the state of a view may precede the moment in miracledb.as_of before the query is refused.
+// longestTick bounds how much older than the moment in miracledb.as_of the state of a materialized view may be. If the nearest recorded
+// state is older than that, the query is refused.
 const longestTick = time.Second
 
 // Moment parses text as a Position, or as a time in the session's zone, and returns the Position. name is the setting or function that was
@@ -38,7 +41,8 @@ func (s *Reader) Moment(ctx context.Context, name, text string) (log.Position, e
 	return s.momentSince(ctx, name, text, time.Time{})
 }
 
-// momentSince is Moment that fails with 72000 for a moment before start, unless that is zero.
+// momentSince parses text as a Position or a time, and returns the Position. It fails with 72000 (snapshot too old) if that moment is before
+// start. A zero start sets no limit.
 func (s *Reader) momentSince(ctx context.Context, name, text string, start time.Time) (log.Position, error) {
 	if p, err := version.ParseToken(text); err == nil {
 		reached, err := version.Reached(ctx, s.o.Log, p)
@@ -51,7 +55,8 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 		if err != nil || start.IsZero() {
 			return p, err
 		}
-		if first, err := s.o.Log.PositionAt(start); err == nil && p.Less(first) { // without an answer, the stores decide
+		// If the log cannot map start to a Position, p is accepted here, and the read fails later if the stores no longer have that state.
+		if first, err := s.o.Log.PositionAt(start); err == nil && p.Less(first) {
 			return p, s.beforeHistoryError(start)
 		}
 		return p, nil
@@ -72,7 +77,8 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 	}
 	end := s.o.Log.End()
 	p, err := s.o.Log.PositionAt(at)
-	if err == nil && !p.Less(end) { // the leader may have later appends from before that time
+	// The time maps to the end of this node's log. The leader may have further appends from before that time, so catch up and look again.
+	if err == nil && !p.Less(end) {
 		if _, err = version.Reached(ctx, s.o.Log, log.Position{Epoch: p.Epoch, Sequence: p.Sequence + 1}); err == nil {
 			p, err = s.o.Log.PositionAt(at)
 		}
@@ -122,8 +128,8 @@ func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err erro
 	return views.Hold(v), nil
 }
 
-// warnOfExpiredSince tells the client if a stream or an append-only view has lost rows that it may have had at a Position. A refusal would
-// make the past of most streams with a retention unreadable, although few queries need their oldest rows.
+// warnOfExpiredSince warns the client if retention may have removed rows that a stream or an append-only view had at the Position at. It is
+// not an error, because that would make the past of most streams with a retention unreadable, although few queries need their oldest rows.
 func (s *Reader) warnOfExpiredSince(ctx context.Context, present *version.Version, rel *catalog.Relation, at log.Position) error {
 	if !rel.OnlyAdds() || !rel.Expires() {
 		return nil
@@ -138,14 +144,17 @@ func (s *Reader) warnOfExpiredSince(ctx context.Context, present *version.Versio
 	return nil
 }
 
-// endOfTick returns the last Position up to asked at which the rows of views are known. In a cluster, that is one at which all members end
-// a tick. It fails where that earlier state could be mistaken for the state at asked: across a restore, a skipped commit or a long tick.
+// endOfTick returns the last Position, no later than asked, at which the rows of the query's materialized views are known. That is the end
+// of a tick, and in a cluster one that all members share. It fails if that earlier state would be misleading: when a restore lies in
+// between, when asked names a commit that a view has no state for, or when the gap is longer than longestTick.
 func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (log.Position, error) {
 	at, stopped, err := findCommonStepEnd(v, r.relations, asked)
 	if err != nil {
 		return at, s.explainMissingHistory(at, err)
 	}
-	if at != asked && asked.Epoch < v.At.Epoch { // a restore's replay ends its ticks elsewhere than the original did
+	// The log was restored or reset since the requested Position, and the replay has ended its ticks at other Positions than the original
+	// run.
+	if at != asked && asked.Epoch < v.At.Epoch {
 		return at, errs.SQL(errs.SnapshotTooOld, "this server was restored from a backup or reset, and its views have no state at miracledb.as_of = %q", s.session.Modes().AsOf).
 			WithDetail("The nearest earlier position is %v.", at).WithHint("Read that position, or restore to the moment itself.")
 	}
@@ -156,9 +165,10 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	if at != asked && s.isSkippedCommit(v, asked) {
 		return at, catchingUp()
 	}
-	if at != asked && (s.o.Log.Shared() != nil || !v.Replicated) { // replays and followers catch up in long ticks
+	// A replay or a follower catches up in long ticks, so the nearest state may be much older than the requested one.
+	if at != asked && (s.o.Log.Shared() != nil || !v.Replicated) {
 		first, _ := log.TimeAfter(s.o.Log, at)
-		last, _ := log.TimeAfter(s.o.Log, asked) // the asked state has lasted until the next append
+		last, _ := log.TimeAfter(s.o.Log, asked) // The requested state lasted until the next append.
 		if v.Replicated {
 			last, _ = s.o.Log.TimeOf(asked)
 		}
@@ -176,9 +186,9 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	return at, nil
 }
 
-// isSkippedCommit reports whether miracledb.as_of names the exact Position of a SQL commit at which a tick has ended. The caller has found
-// that a view has no state there, because it took several ticks in one step. Showing an earlier state of that view instead would look like
-// a lost commit.
+// isSkippedCommit reports whether miracledb.as_of names the exact Position of a SQL commit that ends a tick. The caller has found that a
+// view has no state at that Position, because the view processed several ticks at once. The query must then fail, since an earlier state of
+// the view would look as if the commit were lost.
 func (s *Reader) isSkippedCommit(v *version.Version, at log.Position) bool {
 	if _, err := version.ParseToken(s.session.Modes().AsOf); err != nil {
 		return false
@@ -190,8 +200,9 @@ func (s *Reader) isSkippedCommit(v *version.Version, at log.Position) bool {
 	return err == nil && len(entries) > 0 && entries[0].Txn != 0
 }
 
-// findCommonStepEnd returns the last recorded end of a tick (mark), up to asked, at which all views among relations have ended a step. stopped is a
-// view that was not maintained there, or nil.
+// findCommonStepEnd returns the last end of a tick, no later than asked, at which every materialized view among relations has a recorded
+// state. A view that processes several ticks at once (in one step) has none between them. The result stopped is a view that was not being
+// maintained at that Position, or nil.
 func findCommonStepEnd(v *version.Version, relations []*catalog.Relation, asked log.Position) (at log.Position, stopped *catalog.Relation, err error) {
 	at, mark, err := v.LastMark(asked)
 	for i := 0; i < len(relations) && err == nil; i++ {
@@ -203,7 +214,8 @@ func findCommonStepEnd(v *version.Version, relations []*catalog.Relation, asked 
 		if err != nil {
 			return at, nil, err
 		}
-		if unknown != nil && unknown.Cause == heap.Passed { // One step of the view spans this mark, so try before that step.
+		// The view processed this tick together with later ones, and has no state here. Search again from before that group of ticks.
+		if unknown != nil && unknown.Cause == heap.Passed {
 			return findCommonStepEnd(v, relations, unknown.After)
 		} else if unknown != nil {
 			stopped = rel
@@ -228,7 +240,8 @@ func (s *Reader) explainMissingHistory(at log.Position, cause error) error {
 	return s.beforeHistoryError(earliest)
 }
 
-// beforeHistoryError is the error of a moment before the earliest that can be read, which is zero if it is unknown.
+// beforeHistoryError returns the error for a miracledb.as_of that is older than the kept history. earliest is the oldest readable time, or
+// zero if that is unknown.
 func (s *Reader) beforeHistoryError(earliest time.Time) error {
 	e := errs.SQL(errs.SnapshotTooOld, "the past is not kept as far back as miracledb.as_of = %q", s.session.Modes().AsOf).
 		WithHint("Restore a backup to read older data. The server's --history sets how much is kept.")
@@ -238,7 +251,8 @@ func (s *Reader) beforeHistoryError(earliest time.Time) error {
 	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
 }
 
-// checkExistedAt fails when a relation was not there at a Position, or had rows of another shape.
+// checkExistedAt fails if a relation cannot be read as of a Position: it did not exist yet, it has been rewritten or incompatibly redefined
+// since, or this server lacks its records from that time.
 func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at log.Position) error {
 	if gap := s.o.Catalog.Gap(rel); at.Less(gap) {
 		return errs.SQL(errs.SnapshotTooOld, "the past of %q begins at position %v on this server", rel.Name, gap).
@@ -293,7 +307,7 @@ func (s *Reader) firstVersionAfter(ctx context.Context, rel *catalog.Relation, a
 	return rel.Version, reader.Err()
 }
 
-// pastRecords reads a topic as it was.
+// pastRecords reads a topic's records from the log, up to the Position of the source's snapshot.
 func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.Iterator, error) {
 	l := s.frame.o.Log
 	it, err := newRawIterator(ctx, l, rel)
@@ -326,7 +340,8 @@ func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *co
 	if !at.Less(unplaced) {
 		return open(at, q.Columns), nil
 	}
-	// An earlier release stored some of the later rows without their Positions. They are read from the log, and matched by their hash.
+	// An earlier release stored rows without their Positions, and some of those rows are newer than the requested Position. They are read
+	// from the log, and excluded from the scan by their hashes.
 	codec, err := s.frame.o.Codec(rel)
 	if err != nil {
 		return nil, err

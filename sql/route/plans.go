@@ -12,6 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file chooses and caches the physical plans of a query. The best plan depends on the parameters and the sizes of the relations, so a
+// Route keeps several, and Frame.Plan reuses the first whose assumptions still hold. plannerEnvironment gives the planner the sizes,
+// statistics and indexes that the statement sees.
+
 // maxCachedPlans is how many plans a statement keeps for different parameters.
 const maxCachedPlans = 8
 
@@ -65,7 +69,8 @@ type plannerEnvironment struct {
 	route *Route
 	args  []row.Value
 	ectx  *expr.Ctx
-	// planning says that a new plan is being made, which is worth a wait for the heap to apply the acknowledged commits.
+	// planning is set while a new plan is made, rather than a cached one checked. Row estimates then wait for recent commits to be applied
+	// (catchUp). caughtUp says that this wait has been done.
 	planning, caughtUp bool
 }
 
@@ -77,7 +82,8 @@ func (e *plannerEnvironment) catchUp() {
 	}
 }
 
-// Rows estimates the number of rows of a relation. The transaction's count of changes stands in for the rows that it has added.
+// Rows estimates the number of rows of a relation. If the open transaction has changed the relation, the estimate is at least the
+// transaction's total number of changes, which approximates its uncommitted rows.
 func (e *plannerEnvironment) Rows(rel *catalog.Relation) (float64, bool) {
 	if e.planning {
 		e.catchUp()
@@ -109,8 +115,9 @@ func (e *plannerEnvironment) Column(rel *catalog.Relation, place int) *statistic
 	return nil
 }
 
-// Indexed reports whether a plan may use an index: it must exist in the state that the statement reads, or belong to a table that the
-// transaction has redefined, for which it is built on demand (newindex.go). The past has no indexes.
+// Indexed reports whether a plan may use an index. The index must exist in the snapshot that the statement reads, unless the open
+// transaction has created or altered the table, in which case the index is built on demand (newindex.go). A query of the past
+// (miracledb.as_of) can use no index.
 func (e *plannerEnvironment) Indexed(rel *catalog.Relation, index *catalog.Index) bool {
 	if hasUncommittedDefinition(rel) && !rel.AppendOnly && e.frame.session.Modes().AsOf == "" {
 		return true

@@ -12,22 +12,24 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// readConditions says which rows of tables and streams can affect the result of a plan: those that pass the filter over one of its scans. A
-// SERIALIZABLE transaction records them as its reads, so that it conflicts only with commits that change such rows. A materialized view
-// counts as its query, into which the optimizer pushes the filter.
+// readConditions says which rows of tables and streams can affect the result of a plan: those that pass the filter on one of its scans. A
+// SERIALIZABLE transaction records these filters as its reads, much like predicate locks, so that it conflicts only with commits that change
+// such rows. A scan of a materialized view is replaced by the view's query, and the optimizer pushes the filter down to that query's scans.
 type readConditions struct {
 	catalog   *catalog.Snapshot
 	viewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
-	// filters has the filter of each scan of a relation, and nil for a scan that has none.
+	// filters has, for each relation, one predicate for each scan of it. A nil predicate means that the scan may read any row.
 	filters map[delta.RelationID][]expr.Predicate
 	// expanded counts the views that were replaced by their queries.
 	expanded int
 }
 
-// maxExpanded bounds the planning for one query. Further views count as reads of everything that they are computed from.
+// maxExpanded bounds how many materialized views are replaced by their queries to find the read conditions of one query, because each must
+// be planned. A further view counts as a read of all rows of its source relations.
 const maxExpanded = 32
 
-// readConditions returns the conditions of a route, which are kept for as long as the catalog stays the same.
+// readConditions returns the filters that describe which rows a query reads, for SERIALIZABLE conflict checks. They are cached in the route
+// until the catalog changes.
 func (s *Reader) readConditions(ctx context.Context, r *Route) *readConditions {
 	snap := s.session.Catalog()
 	if c := r.conditions.Load(); c != nil && c.catalog == snap {
@@ -70,7 +72,8 @@ func readsSystemColumn(rel *catalog.Relation, term expr.Expr) (reads bool) {
 	return reads
 }
 
-// addScan notes a scan of the rows that meet all terms.
+// addScan records that the plan reads the rows of rel that satisfy all the conditions in terms. If that cannot be expressed as filters on
+// tables and streams, it records a read of all rows of rel and its sources.
 func (c *readConditions) addScan(ctx context.Context, rel *catalog.Relation, terms []expr.Expr) {
 	if rel.Kind == catalog.MaterializedView {
 		if query := c.expand(ctx, rel, terms); query != nil {
@@ -88,7 +91,8 @@ func (c *readConditions) addScan(ctx context.Context, rel *catalog.Relation, ter
 	}
 }
 
-// expand returns the plan of the rows of a materialized view that meet all terms, or nil if its query alone does not determine them.
+// expand returns the optimized query of a materialized view, filtered by the conditions in terms. It returns nil if the view's rows depend
+// on more than that query, such as on expiry or the order of events, or if too many views have been expanded.
 func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, terms []expr.Expr) plan.Node {
 	c.expanded++
 	if c.expanded > maxExpanded || view.Expires() || slices.ContainsFunc(c.catalog.WithSources(view), dependsOnArrival) {
@@ -107,13 +111,15 @@ func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, ter
 	return query
 }
 
-// dependsOnArrival reports whether the order of events may matter in views over a relation. Any event may then move a watermark.
+// dependsOnArrival reports whether the rows of views over a relation may depend on the order in which events arrive. No filter can then
+// narrow the read, because even an event that fails the filter may move a watermark.
 func dependsOnArrival(rel *catalog.Relation) bool {
 	_, hasWatermark := plan.Watermark(rel)
 	return hasWatermark || rel.Final || rel.Temporal
 }
 
-// cheapFunctions lists the functions that a condition may call. Conditions are evaluated at commit, while other commits wait.
+// cheapFunctions lists the functions that a recorded read condition of a SERIALIZABLE transaction may call. They must be cheap, because such
+// conditions are evaluated at the commit, while other commits wait.
 var cheapFunctions = []string{"=", "<>", "<", "<=", ">", ">=", "+", "-", "*", "/", "%", "@>", "<@", "&&", "?", "?|", "?&", "->", "->>", "@@",
 	"lower", "upper", "to_tsvector", "to_tsquery", "plainto_tsquery"}
 
@@ -140,7 +146,7 @@ func checkableAtCommit(term expr.Expr) bool {
 	return ok
 }
 
-// matcher returns the test of whether a row of a relation can affect the result, or nil if any row can.
+// matcher returns a function that reports whether a row of a relation can affect the query's result. It returns nil if every row can.
 func (c *readConditions) matcher(rel delta.RelationID, args []row.Value) func(row.Row) bool {
 	filters := c.filters[rel]
 	if len(filters) == 0 || slices.ContainsFunc(filters, func(f expr.Predicate) bool { return f == nil }) {
@@ -151,7 +157,8 @@ func (c *readConditions) matcher(rel delta.RelationID, args []row.Value) func(ro
 	return func(r row.Row) bool {
 		return slices.ContainsFunc(filters, func(passes expr.Predicate) bool {
 			ok, err := passes(ectx, r)
-			return ok || err != nil // the query would have failed
+			// An error counts as a match, because the row would have made the query fail.
+			return ok || err != nil
 		})
 	}
 }

@@ -65,9 +65,9 @@ type Reader struct {
 	session Session
 	// seen is the newest Position that the session has written or read. Views are read at or after it.
 	seen log.Position
-	// lastExchangedRead remembers the session's last read of a view that merges the results of shards. needed is the input Position that the read
-	// required, and seen is Reader.seen after the read. While Reader.seen stays the same, the next read requires no newer input: see
-	// neededInput.
+	// lastExchangedRead describes the session's last read of a view that merges partial results from the shards. needed is the Position up
+	// to which the view had to reflect its input, and seen is the value of Reader.seen after the read. If Reader.seen is still the same at
+	// the next such read, that read need not wait for newer input (neededInput).
 	lastExchangedRead struct{ needed, seen log.Position }
 	// txVersion is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
 	txVersion Version
@@ -75,7 +75,7 @@ type Reader struct {
 	fixedVersion Version
 	// exports has the ids of the snapshots that the transaction has exported.
 	exports []string
-	// cuts keep the transaction's versions from being released on the other shards.
+	// cuts make the other shards keep their snapshots at the transaction's Positions until the transaction ends.
 	cuts []*dist.Cut
 	// places lets the session find rows by the ctid values that it has read.
 	places expr.RowPlaces
@@ -91,8 +91,8 @@ func (d *Stores) Reader(s Session) *Reader {
 	return r
 }
 
-// Fix makes all later queries read one version, including the queries of functions. The caller must keep holding the version, and plan
-// against its catalog.
+// Fix makes all later queries of the session read the snapshot v, including the queries inside functions. The caller must keep v from being
+// released, and must plan the queries against v's catalog.
 func (s *Reader) Fix(v Version) { s.fixedVersion = v }
 
 // Fixed returns the version that Fix has set, or nil.
@@ -119,7 +119,8 @@ func (s *Reader) EndTransaction() {
 	s.endExports()
 }
 
-// Durable waits for a version that has everything that is durable now: in the tables, the streams, and the views among relations.
+// Durable waits for a version (a snapshot of all stores) that includes every append that is durable now. The version covers all tables and
+// streams, and the materialized views among relations.
 func (s *Reader) Durable(ctx context.Context, relations ...*catalog.Relation) (Version, error) {
 	return s.acquire(ctx, false, relations...)
 }
@@ -129,13 +130,14 @@ func (s *Reader) Spill() exec.Spill {
 	return exec.Spill{Space: s.o.Spill, Limit: s.session.Modes().TempFileLimit}
 }
 
-// minReadPosition returns the least Position of the version that a statement may read. With views that is normally what this session has written or
-// read, and otherwise everything that was durable when the statement began. It is never before the current catalog, against which the
-// statement may have been planned.
+// minReadPosition returns the oldest Position whose snapshot a statement may read. If the statement reads materialized views (withViews),
+// that is normally the newest Position that the session has written or read. Otherwise it is the durable end of the log. The result is never
+// older than the current catalog, against which the statement may have been planned.
 func (s *Reader) minReadPosition(withViews bool) log.Position {
 	at := s.seen
 	isLatest := !withViews || s.session.Modes().Latest
-	if !isLatest { // A transaction must not find an earlier state of the rows that it has locked.
+	// A transaction that has locked rows must not see an older state of them, so it reads at the end of the log.
+	if !isLatest {
 		tx := s.session.Tx()
 		isLatest = tx != nil && tx.LocksRows()
 	}
@@ -157,8 +159,9 @@ func (d *Stores) awaitVersion(ctx context.Context, at log.Position, relations ..
 	return h, err
 }
 
-// awaitViewsIn waits until the version h includes the views among relations. It is needed where a transaction, or the caller of a function,
-// has acquired the version without knowing which views would be read.
+// awaitViewsIn waits until the materialized views among relations have reached the Position of the snapshot h. A view is added to a snapshot
+// only when it gets there. The wait is needed when a transaction, or the caller of a function, has acquired h without knowing which views
+// would be read.
 func (d *Stores) awaitViewsIn(ctx context.Context, h Version, relations []*catalog.Relation) error {
 	if h.Value.Of != nil {
 		h = h.Value.Of
@@ -194,11 +197,12 @@ func withState(err error) string {
 	return err.Error()
 }
 
-// CheckViewsReadable fails if one of the relations is a view that has stopped following its query or has faults. Its rows are then stale or
-// incomplete, and the client could not tell. A stopped view that is marked Readable is exempt, and only causes a warning.
+// CheckViewsReadable fails if one of the relations is a materialized view that is no longer maintained, or whose query has failed on some
+// input rows. Its rows are then stale or incomplete, and the client could not tell. A stopped view that is marked Readable is exempt, and
+// only causes a warning.
 func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
-		if v.View(rel.ID).Readable { // warnOfStopped warns of it instead.
+		if v.View(rel.ID).Readable { // The view has stopped but may be read. warnOfStopped warns the client.
 			continue
 		}
 		if err := v.View(rel.ID).Broken; err != nil {
@@ -221,7 +225,7 @@ func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error
 	return nil
 }
 
-// warnOfStopped tells the client of each stopped view whose rows it reads all the same.
+// warnOfStopped warns the client of each materialized view among relations that is no longer maintained but may still be read.
 func (s *Reader) warnOfStopped(v *version.Version, relations []*catalog.Relation) {
 	for _, rel := range relations {
 		if v.View(rel.ID).Readable {

@@ -23,8 +23,9 @@ func (s *Reader) trackingTx() *txn.Tx {
 	return nil
 }
 
-// trackRead notes a read of a relation without bounds on its keys: of the rows that meet the query's conditions, or else of all rows. A query that
-// reads a view has read what the view is computed from.
+// trackRead records, for a SERIALIZABLE transaction, a read of a relation that no range of keys describes. It records the rows that meet the
+// query's filters, or all rows if there are no usable filters. A read of a view counts as a read of the relations that the view is computed
+// from.
 func (s *source) trackRead(ctx context.Context, rel *catalog.Relation) {
 	tx := s.frame.trackingTx()
 	if tx == nil || slices.Contains(s.tracked, rel.ID) {
@@ -53,7 +54,8 @@ func (s *source) trackKeyRead(ctx context.Context, rel *catalog.Relation, key []
 	}
 }
 
-// scanTracked is scan for a transaction that must be told what it reads.
+// scanTracked starts a scan, and records what the scan reads in the SERIALIZABLE transaction tx: one key, a range of keys, or the rows that
+// meet the query's filters.
 func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanRequest) (exec.Iterator, error) {
 	mayStop := q.Few && q.Ordered
 	usesInvertedIndex := q.Index != nil && q.Index.Inverted
@@ -66,7 +68,8 @@ func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanReques
 		return s.scan(ctx, q)
 	}
 	r := &rangeRead{q: *q}
-	r.q.Equal = slices.Clone(q.Equal) // the executor may use its request again
+	// The bounds are copied, because they are needed until the commit and the executor may reuse its request.
+	r.q.Equal = slices.Clone(q.Equal)
 	if q.Low != nil {
 		r.q.Low = new(*q.Low)
 	}
@@ -77,7 +80,8 @@ func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanReques
 	if !mayStop {
 		return s.scan(ctx, q)
 	}
-	r.q.Columns = nil // the keys must be among them
+	// All columns are read, because narrowingIterator needs the key of the last row.
+	r.q.Columns = nil
 	it, err := s.scan(ctx, &r.q)
 	return &narrowingIterator{it, r}, err
 }
@@ -85,7 +89,8 @@ func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanReques
 // rangeRead is the part of a table or an index that a scan has read.
 type rangeRead struct {
 	q exec.ScanRequest
-	// last is the key of the last row that an ordered scan has returned, until the scan has reached its end.
+	// last is the key of the last row that an ordered scan has returned so far, and the range that was read ends there. It is nil if the
+	// whole range of q counts as read, as after the scan has reached its end.
 	last []byte
 }
 
@@ -108,7 +113,8 @@ func (r *rangeRead) covers(other row.Row) bool {
 	return order <= 0
 }
 
-// narrowingIterator limits a rangeRead to the rows that were fetched, so that a query with LIMIT does not conflict with the rows after them.
+// narrowingIterator shrinks the key range that a SERIALIZABLE transaction has recorded for an ordered scan to the rows fetched so far. A
+// query with LIMIT then does not conflict with changes of the rows that it never reached.
 type narrowingIterator struct {
 	exec.Iterator
 	read *rangeRead

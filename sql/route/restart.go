@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
-// restartingRows wraps the rows of a query across shards. If the query loses a node that works for it before it has returned a row, it starts
-// again, at most retriesLeft times.
+// restartingRows wraps the result of a query across shards. If a node that runs a part of the query is lost before the first row is
+// returned, the query starts again, at most retriesLeft times.
 type restartingRows struct {
 	exec.Rows
 	run         func() (exec.Rows, error)
@@ -46,7 +46,7 @@ func (r *restartingRows) takeRetry(err error) bool {
 
 func (r *restartingRows) Next() ([]row.Row, error) {
 	for {
-		rows, err := r.Rows.Next() // an error closes them
+		rows, err := r.Rows.Next() // An error closes r.Rows, so a restart need not close it.
 		if !r.takeRetry(err) {
 			r.retriesLeft = 0
 			return rows, err

@@ -14,24 +14,25 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Route is an optimized query, with the facts about it that the choice of an executor and a version depends on. It does not depend on the
-// current data, so sessions can share it. Frame.Plan returns a copy that also has a physical plan.
+// Route is an optimized query, together with the properties that decide which executor runs it and which snapshot it reads. It does not
+// depend on the current data, so sessions can share it. Frame.Plan returns a copy that also has a physical plan.
 type Route struct {
 	node      plan.Node // the plan before optimization
 	optimized plan.Node
-	// correlated is the form that the analytical engine prefers: see optimize.OptimizeBoth.
+	// correlated is the optimized plan with its scalar subqueries still correlated, which suits DuckDB better (optimize.OptimizeBoth).
 	correlated plan.Node
 	// relations are those that the plan reads, subqueries included.
 	relations []*catalog.Relation
 	plans     *plans
-	// conditions is set by the first SERIALIZABLE transaction that needs it.
+	// conditions caches the filters that describe which rows the query reads. The first SERIALIZABLE transaction that needs them computes
+	// them.
 	conditions *atomic.Pointer[readConditions]
 	// program is nil until Frame.Plan has chosen a plan. That also sets paths, readsFewRows and singleRequest.
 	program *exec.Prepared
 	paths   []*physical.Path
 	// readsFewRows says that the plan reads few rows, whatever the size of the relations.
 	readsFewRows bool
-	// singleRequest says that the plan reads one relation, in a single request.
+	// singleRequest says that the plan reads only one relation, with a single lookup or scan.
 	singleRequest bool
 	// locksRows says that the plan locks rows. generatesRows says that a series or a recursion may return any number of rows without reading one.
 	locksRows, generatesRows bool
@@ -41,8 +42,8 @@ type Route struct {
 	readsViews, readsColumnStore, rowOnly bool
 	// tableLock is the table lock that the plan takes on each relation.
 	tableLock txn.Mode
-	// needsSnapshot says that rows may change while the plan runs, by its own WITH or, for a cursor, by other statements. It must then read a
-	// snapshot.
+	// needsSnapshot says that the query must read a snapshot, because its own transaction may change rows while it runs. That happens with a
+	// data-modifying WITH, or through other statements while a cursor is open.
 	needsSnapshot bool
 	// hasNestedQueries says that a function runs queries of its own, whose relations are not known yet.
 	hasNestedQueries bool
@@ -108,7 +109,8 @@ func (r *Route) addRelation(rel *catalog.Relation) {
 func (r *Route) withProgram(program *exec.Prepared) *Route {
 	c := *r
 	c.program, c.paths = program, program.Plan().Paths()
-	// A keyed stream that is read by its indexes alone needs no version, as a table needs none.
+	// A keyed stream has a second copy of its events in the tables' heap, which its indexes use. If the plan reads such a stream only
+	// through indexes, it does not need the column store.
 	c.readsColumnStore = slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool {
 		if rel.Kind != catalog.Stream {
 			return false
@@ -145,7 +147,8 @@ func (r *Route) Pinned() *Route {
 // isChainOverScan reports whether a plan is a chain of operators over a scan. A scan in a join or a subquery may be read many times.
 func isChainOverScan(n plan.Node) bool {
 	for {
-		_, locks := n.(*plan.LockRows) // Its second input only computes a changed row again.
+		// LockRows counts as having one input. Its second input only recomputes a row that has changed before it was locked.
+		_, locks := n.(*plan.LockRows)
 		if !locks && len(n.Inputs()) != 1 {
 			break
 		}

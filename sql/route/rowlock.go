@@ -26,7 +26,8 @@ func (s *source) lock(ctx context.Context, rel *catalog.Relation, key []byte, st
 	return true, s.frame.o.Sequencer.AwaitReadable(ctx, rel.ID, key)
 }
 
-// sight returns the state in which the source has read its rows, by which a write detects that a row has changed since.
+// sight returns the state in which the source has read its rows: the Position of the committed rows, and the number of the transaction's own
+// changes. A later write or lock uses it to detect that a row has changed since.
 func (s *source) sight() txn.ReadState {
 	sight := txn.ReadState{At: s.readAt, Changes: s.own.Count()}
 	if s.version != nil {
@@ -37,16 +38,17 @@ func (s *source) sight() txn.ReadState {
 	return sight
 }
 
-// noteRead is called after each read of a source. If the source reads the newest rows rather than a version, it raises the session's
-// Position, so that a later query of a view shows no older state. The heap has only durable appends, so the end of the log bounds what was
-// read without a snapshot.
+// noteRead must be called after each read of rel. If the source reads the newest rows rather than a version (a snapshot of all stores),
+// noteRead advances the session's read Position, so that a later query of a materialized view shows no older state. A read without any
+// snapshot has no exact Position. The end of the log is used as its upper bound, since only durable appends are applied.
 func (s *source) noteRead(rel *catalog.Relation) {
 	if s.readsLiveHeap() {
 		s.readAt = s.frame.o.Log.End()
 	}
 	switch {
 	case s.version != nil, rel.Temporary(), rel.Kind == catalog.System, rel.Kind == catalog.Sequence:
-	case rel.Kind == catalog.Raw: // Its records come from the log itself.
+	// A topic without a schema is read straight from the log, so the read may include anything up to the log's end.
+	case rel.Kind == catalog.Raw:
 		s.frame.AdvanceReadPosition(s.frame.o.Log.End())
 	default:
 		s.frame.AdvanceReadPosition(s.sight().At)
@@ -75,7 +77,7 @@ func rowLockError(err error, rel *catalog.Relation, wait plan.WaitPolicy) error 
 	return errs.SQL(codes.LockNotAvailable, "could not obtain lock on row in relation %q", rel.Name)
 }
 
-// LockRow locks a row that was read: see exec.RowLocker.
+// LockRow implements exec.RowLocker. It locks a row that the query has read with the values seen, and returns the row's newest version.
 func (s *source) LockRow(ctx context.Context, rel *catalog.Relation, seen row.Row, strength plan.LockStrength, wait plan.WaitPolicy) (newest row.Row, changed, ok bool, err error) {
 	if err := s.frame.mayScan(rel); err != nil {
 		return nil, false, false, err
@@ -85,8 +87,10 @@ func (s *source) LockRow(ctx context.Context, rel *catalog.Relation, seen row.Ro
 	case err != nil:
 		return nil, false, false, rowLockError(err, rel, wait)
 	case l.Changed && l.Own:
-		return nil, true, false, nil // This transaction changed it after the query began, which the query must not see.
-	case !l.Own: // A change that is not durable yet must not be visible, not even as a missing row.
+		// This transaction has changed the row after the query began. The query must not see that change, so it skips the row.
+		return nil, true, false, nil
+	// The newest version may come from a commit that is not durable yet. The client must not learn of it earlier, even if it is a delete.
+	case !l.Own:
 		if err = s.frame.session.Tx().AwaitSeen(ctx); err == nil && l.Row != nil {
 			err = s.frame.o.Sequencer.AwaitReadable(ctx, rel.ID, l.Key)
 		}

@@ -22,7 +22,8 @@ type Rows struct {
 	prefetched bool
 	first      []row.Row
 	firstErr   error
-	// batchBytes is the size of the last batch. memoryErr says that there was no room for it, so the rows cannot continue.
+	// batchBytes is the memory charged for the last batch. memoryErr is set if a batch did not fit in memory, and every later call of Next
+	// returns it.
 	batchBytes limit.Bytes
 	memoryErr  error
 }
@@ -49,14 +50,16 @@ func (r *Rows) Next(context.Context) ([]row.Row, error) {
 	return batch, err
 }
 
-// release frees the batch that was refused, because the client may keep its failed transaction open.
+// release frees the query's memory after a batch has exceeded the memory limit. It does not wait for Close, because the client may keep its
+// failed transaction open.
 func (r *Rows) release() {
 	_ = r.src.frame.results.resize(&r.batchBytes, 0) // Shrinking cannot fail.
-	_ = r.rows.Close()                               // The refusal is the error to report.
+	_ = r.rows.Close()                               // The caller reports the memory error instead.
 	r.rows = nil
 }
 
-// Answered returns the name of the executor, and the Position of the version that it reads. That is zero for the newest rows of tables.
+// Answered returns the name of the executor that runs the query, and the Position of the snapshot that it reads. The Position is zero if the
+// query reads the newest rows of tables.
 func (r *Rows) Answered() (engine string, at log.Position) { return r.engine, r.at }
 
 // Close ends the query.
@@ -67,8 +70,9 @@ func (r *Rows) Close() error {
 	return errors.Join(r.src.frame.results.resize(&r.batchBytes, 0), r.rows.Close(), r.src.close())
 }
 
-// guaranteedResultBytes returns how much a session's open results may hold even when memory is short, so that an ordinary statement is not refused.
-// Enough sessions could exhaust any memory that way, so the allowance shrinks to two ordinary batches once twice the pool's size is in use.
+// guaranteedResultBytes returns how much memory a session's open results may hold even when the pool is exhausted, so that an ordinary
+// statement is not refused. Enough sessions could use up any amount of memory that way. So the allowance shrinks to the size of two ordinary
+// batches once the memory in use exceeds twice the pool's size.
 func guaranteedResultBytes(pool *limit.Pool) limit.Bytes {
 	if pool != nil && pool.Used() > 2*pool.Size {
 		return 256 * limit.KiB
@@ -76,7 +80,8 @@ func guaranteedResultBytes(pool *limit.Pool) limit.Bytes {
 	return limit.MiB
 }
 
-// openResults counts the batches that the cursors and portals of one session hold. A client decides how many of them there are.
+// openResults accounts for the memory of the row batches that one session's cursors and portals hold. That memory needs a limit, because a
+// client can open any number of them.
 type openResults struct {
 	mu struct {
 		sync.Mutex

@@ -25,8 +25,8 @@ import (
 // each scan of such a relation by a sub-plan (part), which sql/dist runs on workers in the shards (worker.go). All nodes read the same
 // shared cut, which is a Position at which every node has a version. A scan that was not replaced fails in Frame.mayScan.
 
-// sharedCutTimeout is how long a follower waits for a version that all nodes have (a shared cut) and that covers all appends which it has
-// received. No such version comes while the nodes elect the writer of the log.
+// sharedCutTimeout is how long a follower waits for a shared cut, which is a Position at which all nodes have a snapshot, that includes
+// every append it has received. The wait is bounded because no new shared cut is made while the nodes elect the writer of the log.
 const sharedCutTimeout = time.Second
 
 // isPartial reports whether this node has only some of a relation's rows.
@@ -34,7 +34,8 @@ func (s *Reader) isPartial(rel *catalog.Relation) bool {
 	return s.o.Shards.Partial() && (s.session.Catalog().Sharded(rel) || rel.Spread != nil)
 }
 
-// RefusePartial fails if this node has only some of a relation's rows. what is the subject of "... is not supported". Errors: 0A000.
+// RefusePartial fails with 0A000 if this node has only its shard of a relation's rows. The argument what names the refused operation in the
+// error message.
 func (s *Reader) RefusePartial(rel *catalog.Relation, what string) error {
 	if !s.isPartial(rel) {
 		return nil
@@ -42,9 +43,9 @@ func (s *Reader) RefusePartial(rel *catalog.Relation, what string) error {
 	return errs.SQL(codes.FeatureNotSupported, "%s is not supported for sharded relation %q", what, rel.Name).WithDetail("Each node has only its shard of the rows.")
 }
 
-// mayScan fails if a scan would silently return only this node's shard of a relation. Every read of stored rows calls it. It allows the
-// scan in a worker, which is meant to read one shard, and for a relation that the transaction has created, which has no stored rows in any
-// shard.
+// mayScan fails if a scan would silently return only this node's shard of a relation. Every read of stored rows calls it. It allows the scan
+// if this node runs a sub-plan for another node's query, which is meant to read one shard. It also allows it if the transaction has created
+// the relation, which then has no stored rows in any shard.
 func (s *Frame) mayScan(rel *catalog.Relation) error {
 	if s.workerEffort != nil || !s.o.Shards.Partial() || s.isCreatedInTx(rel) {
 		return nil
@@ -56,13 +57,14 @@ func (s *Reader) isCreatedInTx(rel *catalog.Relation) bool {
 	return rel.Since.IsZero() && rel.Replaces == 0 && s.o.Catalog.Current().Version(rel.ID) == 0
 }
 
-// isDistributed reports whether this node is the coordinator of a query.
+// isDistributed reports whether a query reads a sharded relation, so that this node must coordinate sub-plans on the shards. It is false for
+// such a sub-plan itself.
 func (s *Frame) isDistributed(r *Route) bool {
 	return s.workerEffort == nil && s.o.Shards.Partial() && slices.ContainsFunc(r.relations, s.isPartial)
 }
 
-// checkLosses refuses a statement that reads a relation of which this node has lost rows. Workers check their own shards. held is the
-// statement's version or nil, and is released if the check fails.
+// checkLosses refuses a statement if this node has lost rows of a relation that the statement reads. It skips the sharded relations of a
+// distributed query, because each shard checks its own rows. held is the statement's snapshot or nil, and is released if the check fails.
 func (s *Frame) checkLosses(r *Route, held Version) error {
 	for _, rel := range r.relations {
 		if err := s.o.Catalog.Incomplete(rel); err != nil && !(s.isDistributed(r) && s.isPartial(rel)) {
@@ -75,8 +77,8 @@ func (s *Frame) checkLosses(r *Route, held Version) error {
 	return nil
 }
 
-// anySharded reports whether some relation has rows on other shards. It decides for callers that do not know yet which relations will be
-// read, as when a transaction takes its snapshot.
+// anySharded reports whether any relation in the catalog has rows on other shards. It is for callers that do not know yet which relations
+// will be read, as when a transaction takes its snapshot.
 func (d *Stores) anySharded() bool {
 	if !d.o.Shards.Partial() {
 		return false
@@ -95,8 +97,8 @@ type shardedStreams struct {
 	any bool
 }
 
-// acquireSnapshot takes the version of a transaction. Where streams are sharded that is a version at a Position common to all nodes, which they
-// keep until the transaction ends.
+// acquireSnapshot acquires the snapshot that a transaction reads. If any stream is sharded, it picks a Position at which all nodes have a
+// snapshot, and makes them keep theirs until the transaction ends.
 func (s *Reader) acquireSnapshot(ctx context.Context) (Version, error) {
 	if !s.anySharded() {
 		return s.awaitVersion(ctx, s.o.Log.End())
@@ -117,11 +119,13 @@ func (s *Reader) holdEverywhere(v Version) {
 	}
 }
 
-// acquireCut waits for a version like acquire, but only takes one at a shared cut, so that every node can read the same Position.
+// acquireCut waits for a recent enough snapshot, as Reader.acquire does. It accepts only one at a shared cut, a Position at which every node
+// has a snapshot, so that all shards can read the same state.
 func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
 	need := views.Need{Views: version.IDs(relations...), Shared: true}
 	least, wanted := s.minReadPosition(true), s.minReadPosition(withViews)
-	// A follower waits only briefly for the end of the log, and then settles for the session's own Position.
+	// A follower waits only briefly for a snapshot that reaches the end of the log. It then accepts an older one that has everything this
+	// session has written or read.
 	if s.o.Standby && least.Less(wanted) {
 		timeoutCtx, cancel := context.WithTimeout(ctx, sharedCutTimeout)
 		need.At = wanted
@@ -139,8 +143,8 @@ func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*c
 	return h, nil
 }
 
-// checkDistributable refuses a query that cannot be answered from several nodes, or that reads a view which relies on a placement of rows in shards
-// that no longer holds.
+// checkDistributable refuses a query over sharded relations if it cannot be answered from several nodes, as under miracledb.as_of or
+// SERIALIZABLE. It also refuses a view that assumes a distribution of rows among the shards which no longer holds.
 func (s *Frame) checkDistributable(r *Route) error {
 	for _, rel := range r.relations {
 		var what string
@@ -169,7 +173,8 @@ func (s *Reader) isRedefinedInTx(rel *catalog.Relation) bool {
 	return s.o.Catalog.Current().Version(rel.ID) < rel.Version
 }
 
-// site says which nodes have the rows that this session sees in a scan.
+// site says where a scan can run so that it finds the rows that this session must see: only on this node, only on the shards, or on any
+// node.
 func (s *Frame) site(scan *plan.Scan) dist.Site {
 	switch rel := scan.Relation; {
 	case scan.Lock != plan.NoLock || s.isRedefinedInTx(rel):
@@ -197,7 +202,8 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
 	g.task.Route, g.task.TempFileLimit = s.session.Modes().Route, int64(s.session.Modes().TempFileLimit)
 	now := s.o.Catalog.Current()
 	for _, rel := range r.relations {
-		// A worker knows no roles. It is told which sources the role may read whole, because the error of a view may quote their rows.
+		// The shards do not know the session's role, and the error of a view may quote rows of its source relations. So the task lists the
+		// sources that the role may read in full.
 		for _, source := range now.WithSources(rel)[1:] {
 			if s.session.ReadsAll(source) {
 				g.task.Disclosed = append(g.task.Disclosed, source.ID)
@@ -223,7 +229,8 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
 	return g
 }
 
-// fetch returns the few rows of a sub-plan, from the state that a running statement reads.
+// fetch runs the sub-plan n on this node and returns all its rows in memory, so n should have few. It reads the same snapshot as src, the
+// source of the running statement.
 func (s *Frame) fetch(ctx context.Context, n plan.Node, args []row.Value, src *source) (all []row.Row, err error) {
 	inner := *s
 	inner.outerVersion, inner.enclosing = src.version, src
@@ -249,8 +256,9 @@ func (s *Frame) fetch(ctx context.Context, n plan.Node, args []row.Value, src *s
 	}
 }
 
-// distribute splits a plan and waits for its workers. If a worker has already passed the statement's version, and the statement is free to
-// choose, it tries again with a later version.
+// distribute splits a query into sub-plans for the shards, and waits until the shards can read at the statement's Position. A shard may have
+// moved on and no longer have that snapshot. distribute then retries with a later snapshot, unless a transaction or an enclosing statement
+// has fixed it.
 func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src *source) (*delegation, error) {
 	for attempt := 0; ; attempt++ {
 		if err := s.checkDistributable(r); err != nil {
@@ -277,7 +285,8 @@ func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src 
 	}
 }
 
-// withOwnRows adds the rows that the transaction has inserted to each scan of a sharded stream. Filters stay next to the scan.
+// withOwnRows replaces each scan of a sharded stream that the transaction has inserted into by a UNION ALL of the scan and those uncommitted
+// rows, which the shards do not have. A filter without subqueries is pushed into both branches, so that it stays directly above the scan.
 func (s *Frame) withOwnRows(n plan.Node, src *source) plan.Node {
 	tx, unions := s.session.Tx(), map[plan.Node]bool{}
 	if tx == nil {

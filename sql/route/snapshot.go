@@ -10,8 +10,11 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// needsSnapshot reports whether all statements of the transaction read one version. A query that is alone in its transaction, and neither
-// writes nor locks, has no transaction object and needs none.
+// This file takes the snapshot of a REPEATABLE READ or SERIALIZABLE transaction, and shares it with other transactions. The snapshot is a
+// Version: the state of all stores at one Position.
+
+// needsSnapshot reports whether all statements of the transaction must read the same snapshot, as they do above READ COMMITTED. A single
+// query that neither writes nor locks runs without a txn.Tx, and the result is false for it.
 func (s *Reader) needsSnapshot() bool {
 	return s.session.Tx() != nil && s.session.Tx().Isolation != txn.ReadCommitted
 }
@@ -36,7 +39,8 @@ func (s *Reader) ensureSnapshot(ctx context.Context) error {
 
 // A transaction can export its snapshot to other transactions. The parallel jobs of pg_dump all see the same rows that way.
 
-// ExportSnapshot is pg_export_snapshot(): the version stays until the transaction ends.
+// ExportSnapshot implements pg_export_snapshot(). It returns an id by which other transactions can import the snapshot until this
+// transaction ends.
 func (s *Reader) ExportSnapshot(pid int32) (string, error) {
 	if s.needsSnapshot() {
 		if err := s.ensureSnapshot(s.session.Context()); err != nil {

@@ -17,25 +17,27 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// source is what the row executor reads in one statement: a version (the state of all stores at one Position), or the newest applied rows
-// of tables, with the transaction's own changes over both.
+// source gives the row executor the rows that one statement reads, with the transaction's own changes overlaid. The committed rows come from
+// one of three states. If the field version is set, they come from that snapshot of all stores. Otherwise the statement reads only tables,
+// from heapSnapshot or, if singleRead is set, from the live tables without any snapshot.
 type source struct {
 	frame *Frame
 	// version is the version that the statement reads. It is nil if the statement reads the newest rows of tables.
 	version Version
-	// cut keeps that version open on the other shards. It is nil if they are not read.
+	// cut makes the other shards keep their snapshots at the Position of version. It is nil if the statement reads no other shard.
 	cut *dist.Cut
 	// heapSnapshot is a snapshot of the tables' heap, used when there is no version, so that one statement sees one state.
 	heapSnapshot *heap.Snapshot
 	// singleRead says that the statement reads one relation once, by key or under row locks, and so needs no snapshot.
 	singleRead bool
-	// needsDefinitionCheck says that CheckDefinitions has yet to run, which it does after that one read.
+	// needsDefinitionCheck says that the check for concurrent DDL (CheckDefinitions) is still to be done. Without a snapshot, it must follow
+	// the statement's single read.
 	needsDefinitionCheck bool
 	// own are the transaction's changes when the statement began.
 	own txn.Frozen
-	// borrowsState says that heapSnapshot and own belong to the statement around this one.
+	// borrowsState says that heapSnapshot and own belong to an enclosing statement, so this source must not close them.
 	borrowsState bool
-	// readAt is the end of the log after the last read of a source that has no fixed state.
+	// readAt is the end of the log just after the last read. It is set only if the source reads the live tables, without a snapshot.
 	readAt log.Position
 	// route is the query, or nil, and args are its parameters.
 	// tracked lists the relations whose reads have already been recorded for a SERIALIZABLE transaction: see trackRead.
@@ -44,11 +46,12 @@ type source struct {
 	tracked []delta.RelationID
 }
 
-// readsPast reports whether the statement reads an earlier state (miracledb.as_of) or a preview, neither of which has indexes.
+// readsPast reports whether the statement reads an earlier state (miracledb.as_of). Such a state has no indexes.
 func (s *source) readsPast() bool { return s.version != nil && s.version.Value.Of != nil }
 
-// takeSnapshot takes a snapshot, so that the source reads the present state however late its rows are fetched. A single read by key skips the
-// snapshot, for speed. If check is set, the route's definitions are checked once the state is fixed.
+// takeSnapshot takes a snapshot of the tables, unless the source has one, so that it reads the present state however late its rows are
+// fetched. A single read by key skips the snapshot, for speed. If check is set, the query fails when one of its relations was altered after
+// it was planned. That check follows the snapshot, or else the single read.
 func (s *source) takeSnapshot(r *Route, check bool) (err error) {
 	switch {
 	case s.version != nil || s.heapSnapshot != nil:
@@ -63,7 +66,8 @@ func (s *source) takeSnapshot(r *Route, check bool) (err error) {
 	return s.frame.CheckDefinitions(r.relations...)
 }
 
-// checkDefinitionsOnce runs the deferred CheckDefinitions after the read of a source that has no snapshot.
+// checkDefinitionsOnce fails if rel was altered after the query was planned. It does so only after the first read of a source without a
+// snapshot, for which takeSnapshot has postponed that check.
 func (s *source) checkDefinitionsOnce(rel *catalog.Relation) error {
 	if !s.needsDefinitionCheck {
 		return nil
@@ -107,7 +111,7 @@ func (s *source) reader(rel *catalog.Relation) (heap.Reader, error) {
 		}
 		return s.version.Value.View(rel.ID).Rows(), nil
 	case rel.Temporary():
-		return s.frame.o.Tables, nil // nobody else changes them
+		return s.frame.o.Tables, nil // Only this session changes a temporary table, so it needs no snapshot.
 	case s.version != nil:
 		return s.version.Value.Tables, nil
 	case s.heapSnapshot != nil:
@@ -166,7 +170,8 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	if s.own.Truncated(rel.ID) {
 		return nil, false, nil
 	}
-	// The heap may lack an acknowledged commit of this row. The Sequencer has that version, so the read need not wait for the heap.
+	// A commit of this row may be acknowledged but not yet applied to the table. The Sequencer keeps such rows in memory, so the read asks
+	// it first and need not wait.
 	if s.readsLiveHeap() && lock == plan.NoLock {
 		var stack [96]byte
 		encoded, pending, err := s.frame.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
@@ -189,18 +194,19 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	return r, found, err
 }
 
-// readsLiveHeap reports whether the source reads the heap as it is at each read.
+// readsLiveHeap reports whether the source reads the tables without a snapshot, so that each read sees the newest applied rows.
 func (s *source) readsLiveHeap() bool {
 	return s.singleRead && s.version == nil && s.heapSnapshot == nil
 }
 
-// catchUp waits until the heap has the acknowledged commits that a statement must see. A statement that reads one relation once leaves that
-// to Get and Scan: a read by primary key never needs to wait.
+// catchUp waits until the acknowledged commits that a statement must see are applied to the tables. It does not wait for a statement that
+// reads one relation once. Scan waits by itself in that case, and Get can take an unapplied row from the Sequencer.
 func (s *source) catchUp(ctx context.Context, r *Route) error {
 	switch {
 	case s.version != nil || s.heapSnapshot != nil:
 		return nil
-	case r.needsSnapshot: // the statements of its WITH read other tables from the same snapshot
+	// A data-modifying WITH may read other tables from the same snapshot, so wait for the commits to all tables.
+	case r.needsSnapshot:
 		return s.frame.o.Sequencer.AwaitAcknowledged(ctx)
 	case s.singleRead || len(r.relations) == 0:
 		return nil
@@ -238,7 +244,9 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 		return newRawIterator(ctx, s.frame.o.Log, rel)
 	}
 	isKeyedStream := rel.Events != nil && rel.OnlyAdds()
-	if isKeyedStream && (s.version == nil || s.own.Erases()) { // the heap has the same events
+	// The tables' heap has a second copy of a keyed stream's events. That copy is read if there is no snapshot of the column store, or if
+	// the transaction has erased a key.
+	if isKeyedStream && (s.version == nil || s.own.Erases()) {
 		byKey := *q
 		byKey.Relation = rel.AsTable()
 		return s.scan(ctx, &byKey)
@@ -251,7 +259,8 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 			return nil, err
 		}
 	}
-	// Without singleRead the scan takes a snapshot. An index scan needs that, since its entries could be removed before they are read.
+	// Clearing singleRead makes the scan take a snapshot. An index scan needs one, since its entries could be removed before their rows are
+	// read.
 	s.singleRead = s.singleRead && q.Index == nil && !s.needsDefinitionCheck
 	h, err := s.heapSource(rel, q.Lock)
 	if err == nil && q.Index != nil {
@@ -280,7 +289,7 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	return s.scanWithOwnRows(ctx, h, q)
 }
 
-// Changes opens changes(): see exec.ChangeSource.
+// Changes implements exec.ChangeSource. It returns the rows of a call of the SQL function changes().
 func (s *source) Changes(ctx context.Context, args row.Row, columns []row.Type) (exec.Iterator, error) {
 	return s.frame.session.Changes(ctx, args, columns)
 }

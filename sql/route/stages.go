@@ -18,18 +18,22 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view over sharded streams may have two stages: each shard maintains partial results, the "parts", and the node that writes the log
-// commits those to a table, from which the view is computed. That commit is called the exchange. The view's stored rows therefore follow
-// its inputs by a later commit. A statement that could notice this merges the view's parts at its own version instead. Where that is
-// impossible or costly, it waits for the commit.
+// A materialized view over sharded streams may have two stages. In the first, each shard maintains partial results over its own rows. The
+// node that writes the log then commits those results to a table, and the second stage computes the view from that table. This commit of
+// partial results is called the exchange.
+//
+// The view's stored rows therefore lag behind its input until the next exchange. If a statement could notice the lag, it does not read the
+// stored rows, and merges the shards' partial results at its own snapshot (withViewsMergedAtRead). Where that is impossible or costly, it
+// waits for the exchange (acquireAfterExchange).
 
 // readsExchanged reports whether a statement reads a view that depends on partial results which the shards send to the writing node.
 func (s *Frame) readsExchanged(r *Route) bool {
 	return r.readsViews && s.workerEffort == nil && s.o.Catalog.Current().ExchangedSources(r.relations...) != nil
 }
 
-// neededInput returns the Position up to which a view with two stages must reflect its input. Reading the view does not raise that Position,
-// since each statement would otherwise wait for the shards' next partial results to be committed.
+// neededInput returns the Position up to which a view that merges partial results from the shards must reflect its input. That is normally
+// the newest Position that the session has written or read. The session's previous read of such a view does not count, because every
+// statement would otherwise have to wait until the shards' next partial results are committed.
 func (s *Reader) neededInput() log.Position {
 	needed := s.minReadPosition(true)
 	if s.o.Frozen {
@@ -40,8 +44,8 @@ func (s *Reader) neededInput() log.Position {
 	return slices.MaxFunc([]log.Position{needed, s.o.Catalog.Current().Position(), dist.Overdue(s.o.Log, s.o.Clock.Now())}, log.Position.Compare)
 }
 
-// findBehind returns a view that the route reads and that, in the newest version, lacks partial results which the statement needs
-// (dist.Behind). It returns nil if there is none.
+// findBehind returns a materialized view of the query that is too stale for the statement, or nil if there is none. A view is too stale if
+// it has not yet received the shards' partial results up to the Position that neededInput returns.
 func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, error) {
 	held, err := s.awaitVersion(ctx, s.o.Catalog.Current().Position(), r.relations...)
 	if err != nil {
@@ -51,8 +55,9 @@ func (s *Frame) findBehind(ctx context.Context, r *Route) (*catalog.Relation, er
 	return view, errors.Join(err, held.Release())
 }
 
-// withViewsMergedAtRead returns the route in which views are replaced by queries that merge the shards' partial results, as far as the statement
-// needs that.
+// withViewsMergedAtRead handles materialized views that are computed from partial results of the shards, and whose stored rows lag behind
+// their input. If the statement cannot accept that lag, it returns a new route in which such views are replaced by queries that merge the
+// partial results directly. Otherwise it returns r.
 func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, error) {
 	if !s.readsExchanged(r) {
 		return r, nil
@@ -61,7 +66,8 @@ func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, er
 	if plan.Modifies(r.node) || len(s.cteRows) > 0 || s.session.Modes().AsOf != "" {
 		return r, nil
 	}
-	// A statement with a fixed version cannot wait for the exchange, and one that could notice the lag must not see it.
+	// The views must reflect their input exactly in two cases. A statement whose snapshot is fixed cannot wait until the shards' partial
+	// results are committed. A statement that also reads related relations could notice that a view lags behind them.
 	exact := s.outerVersion != nil || s.needsSnapshot() || mayObserveLag(snap, r.relations)
 	if !exact {
 		if view, err := s.findBehind(ctx, r); view == nil || err != nil {
@@ -98,8 +104,8 @@ func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, er
 	return merged, err
 }
 
-// mayObserveLag reports whether a statement could notice that a view with two stages lags behind its input. It could if two of its relations
-// both have sharded sources, or have a source in common.
+// mayObserveLag reports whether a statement could notice that a view computed from the shards' partial results lags behind its input. It
+// could if two of the statement's relations both have sharded sources, or have a source in common.
 func mayObserveLag(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	var seen []*catalog.Relation
 	for _, rel := range relations {
@@ -113,8 +119,8 @@ func mayObserveLag(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 	return false
 }
 
-// equivalentQuery returns a query that gives this session the same rows as a view with two stages, or as a view over one. It returns nil if there
-// is no such query.
+// equivalentQuery returns a query that computes a view's rows for this session from the partial results in the shards. The view must merge
+// such results itself, or be computed from a view that does. It returns nil if no query gives the same rows as the view.
 func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
 	var err error
 	switch {
@@ -131,7 +137,7 @@ func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) 
 			query = optimize.WithPartials(query)
 		}
 	}
-	// A view whose query does not bind has stopped, and reading its rows says so.
+	// If the view's query cannot be bound, the view is no longer maintained. It is then read as usual, which reports that error.
 	if err != nil {
 		return nil
 	}
@@ -141,8 +147,8 @@ func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) 
 	return query
 }
 
-// readsShardedEvents reports whether a view reads a sharded relation other than through the merged results of a view with two stages. Its
-// query would scan all those rows.
+// readsShardedEvents reports whether a view reads a sharded relation directly, rather than through a view that merges the shards' partial
+// results. Running its query would then scan all rows of the sharded relation.
 func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
 	return slices.ContainsFunc(view.DependsOn, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
@@ -154,7 +160,8 @@ func readsShardedEvents(snap *catalog.Snapshot, view *catalog.Relation) bool {
 	})
 }
 
-// acquireAfterExchange is acquireUnchecked that first waits until the shards' partial results, which the statement's views need, are committed.
+// acquireAfterExchange acquires a statement's snapshot, as acquireUnchecked does. If the statement reads views that are computed from the
+// shards' partial results, it first waits until the results that it needs are committed (the exchange).
 func (s *Frame) acquireAfterExchange(ctx context.Context, r *Route) (Version, error) {
 	if !s.readsExchanged(r) {
 		return s.acquireUnchecked(ctx, r)
@@ -165,17 +172,23 @@ func (s *Frame) acquireAfterExchange(ctx context.Context, r *Route) (Version, er
 	}
 	h, err := s.acquireUnchecked(ctx, r)
 	versionIsFixed := s.outerVersion != nil || s.txVersion != nil
-	if err == nil && !s.o.Frozen && versionIsFixed { // no wait can change such a version
+	// A log writer that runs an earlier release may have paused a view's exchange, so the view's rows may be of any age. Waiting cannot
+	// change a fixed snapshot, so the transaction must be retried.
+	if err == nil && !s.o.Frozen && versionIsFixed {
 		if paused := dist.RefusePaused(h.Value, r.relations...); paused != nil {
 			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "%v", paused).WithHint("Retry the transaction."), h.Release())
 		}
 	}
-	if len(r.relations) == 1 { // Another relation may have shown later input, which the next read of the view must include.
+	// The read is remembered only if the view was the statement's sole relation. Another relation may have shown newer input, which the next
+	// read of the view must then include.
+	if len(r.relations) == 1 {
 		s.lastExchangedRead.needed, s.lastExchangedRead.seen = needed, s.seen
 	}
 	return h, err
 }
 
+// awaitExchange waits until the shards' partial results for the query's views are committed up to the Position needed. It does not wait if
+// the statement's snapshot is already fixed. If the log never grows (Options.Frozen), it only warns of a view that is behind.
 func (s *Frame) awaitExchange(ctx context.Context, r *Route, needed log.Position) error {
 	view := s.o.Catalog.Current().ExchangedSources(r.relations...)[0]
 	switch tx := s.session.Tx(); {

@@ -42,22 +42,24 @@ type Options struct {
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// WaitApplied waits until the tables' heap has applied p.
 	WaitApplied func(ctx context.Context, p log.Position) error
-	// AwaitStores calls wait, and ends the wait with an error if the stores have no disk space.
+	// AwaitStores calls wait, a function that blocks until the stores have applied something. If they cannot proceed because the disk is
+	// full, it ends the wait with an error.
 	AwaitStores func(ctx context.Context, wait func(context.Context) error) error
 	// Indexed reports whether a heap has all entries of an index.
 	Indexed func(in heap.Reader, rel *catalog.Relation, index delta.RelationID) bool
 	// ViewQuery binds the query of a materialized view.
 	ViewQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
-	// MergedQuery returns the query that computes a view with two stages from the partial results in the shards (stages.go).
+	// MergedQuery returns a query that computes a materialized view over sharded streams by merging the partial results that the shards
+	// maintain for it (stages.go).
 	MergedQuery func(*catalog.Relation, *catalog.Snapshot) (plan.Node, error)
 	// HistoryStart returns the oldest time that miracledb.as_of may name. The zero time allows any that the stores have. It may be nil.
 	HistoryStart func() time.Time
 	// Frozen says that the log never grows.
 	Frozen bool
-	// QueryMemory is what the row executor holds for one statement before it uses Spill.
+	// QueryMemory is how much memory the row executor may use for one statement before it writes temporary files to Spill.
 	QueryMemory limit.Bytes
 	Spill       *spill.Space
-	// Memory is what all statements share, or nil for no limit.
+	// Memory is the memory pool that all statements share, or nil for no limit.
 	Memory *limit.Pool
 	// Shards is nil outside a sharded cluster. Standby says that another node writes the log.
 	Shards  *dist.Cluster
@@ -83,7 +85,8 @@ type Stores struct {
 	// spillSlots is a semaphore for the scans that copy a row group to a file. Running more of them than there are cores would only take more
 	// memory.
 	spillSlots chan struct{}
-	// applied is a Position that the tables' heap is known to have. It spares queries the runner's mutex.
+	// applied caches a Position that the tables are known to have reached. Queries check it first, to avoid the mutex that
+	// Options.WaitApplied takes.
 	applied atomic.Pointer[log.Position]
 	sharded atomic.Pointer[shardedStreams]
 	mu      struct {
@@ -104,7 +107,7 @@ func (d *Stores) Forget(table delta.RelationID) {
 	d.statistics.Forget(table)
 }
 
-// Analyze makes later queries sample their relations again.
+// Analyze discards the cached planner statistics, so that later queries sample their relations again.
 func (d *Stores) Analyze() { d.statistics.ForgetAll() }
 
 // Estimate is about how many rows a relation has.
@@ -133,13 +136,15 @@ func (d *Stores) Size(rel *catalog.Relation) int64 {
 	case rel.OnlyAdds():
 		if h, ok := d.o.Versions.NewestWith(rel.ID); ok {
 			defer func() { _ = h.Release() }()
-			return h.Value.ColumnSize(rel.ID).Bytes + d.o.Views.Stats(rel.ID).Bytes // The heap has a copy for the indexes of a view.
+			// An append-only view with indexes has a second copy of its rows in the views' heap, which counts too.
+			return h.Value.ColumnSize(rel.ID).Bytes + d.o.Views.Stats(rel.ID).Bytes
 		}
 	}
 	return 0
 }
 
-// statsWait bounds how long a table's statistics wait for the heap: they are estimates.
+// statsWait bounds how long a request for a table's size waits for acknowledged commits to be applied. The size is only an estimate, so a
+// stale one is acceptable.
 const statsWait = time.Second
 
 // tableStats counts a table's rows and bytes, acknowledged commits included.

@@ -44,7 +44,8 @@ func (s *source) scanStream(ctx context.Context, q *exec.ScanRequest) (exec.Iter
 	return it, nil
 }
 
-// findColumns is Version.Columns, whose wait ends with an error if the stores have no disk space.
+// findColumns returns the column store's rows of a relation in the snapshot v. It may have to wait until the store has them, and that wait
+// ends with an error if the disk is full.
 func (d *Stores) findColumns(ctx context.Context, v *version.Version, rel *catalog.Relation) (stored *columnar.Relation, err error) {
 	if !v.IsBehind(rel.ID) {
 		return v.Columns(ctx, rel.ID)
@@ -85,24 +86,26 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 }
 
 const (
-	// scanBatchBytes is the size of rows at which a batch of a stream's scan ends.
+	// scanBatchBytes is the approximate size in bytes of each batch of rows that a scan returns.
 	scanBatchBytes = 64 << 10
 	// minSpillBytes is the least number of bytes that scanThroughFile copies to its temporary file at a time, because each refill must open
 	// the segment again.
 	minSpillBytes = 1 << 20
-	// decodedFactor estimates the memory of a row group from the size of its segment, until the scan has decoded the group.
+	// decodedFactor times the size of a segment file is the estimated memory of one of its row groups after decoding. A scan uses the
+	// estimate until it knows the real size.
 	decodedFactor = 4
 )
 
-// columnIterator turns the column store's records into rows. The store decodes a whole row group at a time, and a client may leave a scan
-// open for as long as it likes, so the decoded group is charged to the memory pool of all queries. A scan that begins while that pool is busy
-// keeps the group's rows in a temporary file instead. The scan runs as a coroutine, which next resumes.
+// columnIterator scans a relation in the column store, and turns its Arrow records into rows. The store decodes a whole row group at a time,
+// and a client may leave a scan open indefinitely, so the decoded group is charged to the memory pool of all queries. A scan that begins
+// while much of that pool is in use keeps the rows in a temporary file instead. The scan runs as a coroutine (iter.Pull), which each call of
+// Next resumes.
 type columnIterator struct {
 	reader  *Reader
-	held    Version // nil after the end
+	held    Version // the snapshot that is read, or nil once the scan is closed
 	rel     *catalog.Relation
 	stored  *columnar.Relation
-	types   []row.Type // of stored rows: the definition may be newer than the snapshot
+	types   []row.Type // the types of the stored columns; rel may have more, added after the snapshot
 	columns []int
 	memory  limit.Account
 	// through is the Position after which rows are left out, or nil. It may be set until the first call of Next.
@@ -113,7 +116,7 @@ type columnIterator struct {
 	yield func([]row.Row) bool
 	err   error
 	batch []row.Row
-	bytes int64 // of batch
+	bytes int64 // the size of the rows in batch
 }
 
 var (
@@ -121,7 +124,8 @@ var (
 	errFilled = errors.New("the file has enough rows")
 )
 
-// newColumnIterator reads stored, the result of findColumns.
+// newColumnIterator returns an iterator over the given columns of stored, a relation's rows in the column store. A nil columns means all
+// columns, and a nil stored means no rows. The iterator releases held when it is closed.
 func (s *Reader) newColumnIterator(ctx context.Context, held Version, rel *catalog.Relation, stored *columnar.Relation, columns []int) *columnIterator {
 	c := &columnIterator{reader: s, held: held, rel: rel, columns: []int{}, memory: limit.Account{Pool: s.o.Memory}}
 	for i, column := range rel.RowSchema().Columns {
@@ -135,7 +139,7 @@ func (s *Reader) newColumnIterator(ctx context.Context, held Version, rel *catal
 	}
 	c.next, c.stop = iter.Pull(func(yield func([]row.Row) bool) {
 		if stored == nil {
-			return // It has had no rows.
+			return // The relation has never had a row.
 		}
 		c.stored, c.yield = stored, yield
 		c.err = c.scan(ctx)
@@ -155,7 +159,8 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	for _, g := range c.stored.Segments {
 		largest = max(largest, g.Bytes)
 	}
-	// An estimate is charged at once, so that scans which begin together see each other's memory.
+	// An estimate of the scan's memory is charged before anything is decoded, so that concurrent scans find the pool in use and take the
+	// path through a file.
 	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16))
 	if c.stored.InOrder() && c.through == nil {
 		return c.stored.Read(ctx, c.columns, func(rec arrow.Record) error {
@@ -186,8 +191,8 @@ func (c *columnIterator) visit(ctx context.Context, skip int64, fn columnar.Visi
 	return c.stored.VisitFrom(ctx, skip, fn)
 }
 
-// chargeMemory charges the record that the scan reads to the memory pool. It fails only if the record is large and the pool is far overdrawn, as
-// when scans have taken much more than was estimated when they began.
+// chargeMemory charges the Arrow record that the scan is reading to the memory pool. It fails only if the record is large and the pool is
+// already far over its limit, as when scans have taken much more memory than they estimated at their start.
 func (c *columnIterator) chargeMemory(rec arrow.Record) error {
 	size := limit.Bytes(0)
 	for _, column := range rec.Columns() {
@@ -212,8 +217,8 @@ func sizeOf(data arrow.ArrayData) (size limit.Bytes) {
 	return size
 }
 
-// scanThroughFile scans when memory is short. In turns it copies some row groups to a temporary file and yields the rows from there, so it
-// never holds a decoded group while it waits for its reader.
+// scanThroughFile is the scan for when memory is short. It alternates between copying some row groups to a temporary file and yielding their
+// rows from that file. So it never holds a decoded row group in memory while it waits for the client to fetch rows.
 func (c *columnIterator) scanThroughFile(ctx context.Context) error {
 	file := c.reader.o.Spill.NewFile("scan")
 	defer file.Close()
@@ -245,7 +250,8 @@ func (c *columnIterator) scanThroughFile(ctx context.Context) error {
 	return nil
 }
 
-// fill writes the rows that follow the first skip rows to a file, each after its length. It returns errFilled if more rows follow.
+// fill skips the first skip rows of the scan, and writes the next ones to file, each prefixed with its length. It stops at the end of an
+// Arrow record once the file has minSpillBytes, and returns errFilled if more rows follow.
 func (c *columnIterator) fill(ctx context.Context, file *spill.File, skip int64) (blocks []spill.Block, err error) {
 	select {
 	case c.reader.spillSlots <- struct{}{}:
@@ -279,7 +285,8 @@ func (c *columnIterator) fill(ctx context.Context, file *spill.File, skip int64)
 	return blocks, err
 }
 
-// rowAt returns the wanted columns of a stored row. narrow says that the record has no others.
+// rowAt returns row i of an Arrow record, with only the columns in c.columns filled in. If narrow is set, the record has just those columns,
+// in order. Otherwise it has all columns of the relation.
 func (c *columnIterator) rowAt(rec arrow.Record, i int, narrow bool) row.Row {
 	r := make(row.Row, len(c.types))
 	for place, column := range c.columns {

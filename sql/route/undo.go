@@ -16,7 +16,7 @@ import (
 
 const restoreHint = "Restore the table from a backup: miracledb restore --table."
 
-// Undoable fails unless a version has the rows that a table had at a Position.
+// Undoable fails unless the rows that a table had at the Position at can still be reconstructed from the snapshot v.
 func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.Relation, at log.Position) error {
 	if err := v.Tables.CheckPast(at); errs.Is(err, errs.NotFound) {
 		e := errs.SQL(errs.SnapshotTooOld, "the past is not kept as far back as position %v", at).WithHint(restoreHint + " The server's --history says how much is kept.")
@@ -37,7 +37,8 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 	return err
 }
 
-// Transaction returns the tables that the append at a Position wrote, and the Position before it. others names what else it wrote.
+// Transaction looks up the append at a Position, so that its changes can be undone. It returns the tables that the append wrote,
+// descriptions of anything else that it wrote (others), and the Position just before it.
 func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Position) (tables []*catalog.Relation, others []string, previous log.Position, _ error) {
 	entries, err := s.o.Log.ReadFrom(ctx, positionBefore(at), 1)
 	noAppendThere := err == nil && (len(entries) == 0 || entries[0].Position != at)
@@ -51,7 +52,8 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		return nil, nil, at, errs.SQL(errs.SnapshotTooOld, "the transaction at position %v wrote to a table that was dropped, or its records have been removed", at).WithHint(restoreHint)
 	}
 	seen := map[log.TopicID]bool{}
-	// note adds a topic to tables or others, once, and reports whether the topic still exists.
+	// The function note records a written topic in the results, the first time that it sees the topic. It reports whether the topic still
+	// exists.
 	note := func(topic log.TopicID) bool {
 		rel, ok := v.Catalog.ByTopic(topic)
 		_, exists := s.o.Log.TopicByID(topic)

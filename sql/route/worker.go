@@ -24,7 +24,8 @@ import (
 // A query over sharded relations has a coordinator, the node that received it, which sends sub-plans (tasks) to the nodes with the shards
 // (sharded.go). This file is the side of such a node, a worker. It runs a task without a session or a transaction.
 
-// Work runs a coordinator's task over this node's rows in a version, with the executor that a query of its own would get.
+// Work runs a task, which is a sub-plan of another node's query, over this node's shard in the snapshot v. It chooses between the row
+// executor and DuckDB as for any local query.
 func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Rows, error) {
 	ectx, err := task.Context()
 	if err != nil {
@@ -37,7 +38,9 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 		return nil, err
 	}
 	c, err := s.choose(r, task.Params)
-	if errs.Is(err, errs.Unsupported) { // miracledb.route = analytic does not refuse a task that DuckDB cannot run.
+	// If the session forces DuckDB (miracledb.route = analytic) and DuckDB cannot run the task, the executor is chosen as usual instead of
+	// failing the query.
+	if errs.Is(err, errs.Unsupported) {
 		w.modes.Route = "auto"
 		c, err = s.choose(r, task.Params)
 	}
@@ -102,7 +105,7 @@ func (*workerTask) Modify(context.Context, Frame, plan.Statement, []row.Value) (
 	return nil, errNoSession
 }
 
-// countingIterator adds the rows of a scan to a worker's effort.
+// countingIterator counts the rows of a scan in effort.Read, which a shard reports to the node that coordinates the query.
 type countingIterator struct {
 	exec.Iterator
 	effort *dist.Effort
