@@ -15,6 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file connects a session with sql/admin, which implements the administrative functions and procedures, such as retry_rejected.
+
 // adminAdapter adapts a Session to the interface that admin.Procedures needs.
 type adminAdapter struct{ ddlAdapter }
 
@@ -47,7 +49,7 @@ func (s adminAdapter) Audit(kind, text string) {
 	}
 }
 
-// procedures returns the administrative procedures of the transaction.
+// procedures returns the transaction's instance of admin.Procedures, which it creates at the first call.
 func (s *Session) procedures() *admin.Procedures {
 	if s.admin == nil {
 		o := &s.db.o
@@ -67,6 +69,7 @@ func (s *Session) relationOf(id delta.RelationID) (*catalog.Relation, error) {
 	return rel, nil
 }
 
+// retryRejected implements CALL retry_rejected, which tries again to store records that a relation has rejected.
 func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*result, error) {
 	if s.inExplicitBlock || s.hasUncommittedWrites() {
 		return nil, errs.SQL(codes.ActiveSQLTransaction, "retry_rejected cannot run inside a transaction block")

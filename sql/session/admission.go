@@ -11,8 +11,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file serves the rate limits of the protocols. A client over its limit may be refused if its statements only read (OnlyReads), and is
-// otherwise delayed (Wait).
+// This file supports the rate limits that the protocol servers apply to clients. A client over its limit may be refused if its statements
+// only read, which OnlyReads tells. Otherwise the client is delayed, through Wait.
 
 // builtinsWithEffects returns the names of the built-in functions that may have side effects.
 var builtinsWithEffects = sync.OnceValue(func() map[string]bool {
@@ -38,14 +38,15 @@ func functionsWithEffects(snap *catalog.Snapshot) map[string]bool {
 	})
 }
 
-// OnlyReads implements sql.Session. It judges by the syntax, because a statement cannot be planned before the earlier statements of its
-// message have run.
+// OnlyReads implements sql.Session. It reports whether a statement changes nothing. It judges by the syntax alone, because a statement cannot
+// be planned before the earlier statements of its message have run.
 func (s *Session) OnlyReads(st sql.Statement) bool {
 	ps, ok := st.(*parse.Statement)
 	return ok && ps.OnlyReads(functionsWithEffects(s.snapshot()))
 }
 
-// Wait implements sql.Session. It shows the statement as waiting for a rate limit while wait runs, and lets the client cancel that.
+// Wait implements sql.Session. It calls wait, which delays a statement for a rate limit. Meanwhile pg_stat_activity shows the statement as
+// waiting, and the client can cancel it.
 func (s *Session) Wait(ctx context.Context, st sql.Statement, wait func(context.Context)) error {
 	ctx, done := s.beginActivityWithTimeout(ctx, st.Text(), 0)
 	defer done()

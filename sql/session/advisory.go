@@ -13,12 +13,14 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
+// This file implements PostgreSQL's advisory locks (pg_advisory_lock and the related functions) with the lock table of sql/txn, and pg_sleep.
+
 // advisoryKey identifies an advisory lock by one 64-bit number or by two 32-bit numbers. As in PostgreSQL, the two forms never conflict,
 // and neither do the locks of two databases.
 type advisoryKey struct {
 	database delta.RelationID
 	n        int64
-	numbers  byte // 1 or 2
+	numbers  byte // how many numbers the key was given as: 1 or 2
 }
 
 func (k advisoryKey) resource() txn.Resource {
@@ -27,13 +29,15 @@ func (k advisoryKey) resource() txn.Resource {
 	return txn.Resource{ID: txn.AdvisorySpace, Key: string(b)}
 }
 
-// advisoryLocks are a session's advisory locks of one lifetime: session-level or transaction-level. A txn.Tx of their own holds them. The
-// session's transaction cannot, because it releases its locks before a waiting session could see its changes.
+// advisoryLocks are either the session-level or the transaction-level advisory locks of a session. A separate txn.Tx, which writes nothing,
+// holds them. The session's real transaction cannot hold them, because its commit releases its locks before a waiting session could see its
+// changes.
 type advisoryLocks struct {
 	holder *txn.Tx // nil until the first lock
-	// held counts how often each lock is held in each mode. It must be unlocked as often (PostgreSQL 13.3.5).
+	// held counts how often each lock has been acquired in each mode. As in PostgreSQL, a lock must be unlocked the same number of times.
 	held map[advisoryHold]int
-	// inSavepoints are the transaction's locks that a rollback to a savepoint would release, in the order in which they were taken.
+	// inSavepoints are the transaction-level locks that were acquired while a savepoint was open, oldest first. A rollback to that savepoint
+	// releases them.
 	inSavepoints []savepointHold
 }
 
@@ -47,7 +51,8 @@ type advisoryHold struct {
 	mode txn.Mode
 }
 
-// take acquires a lock, or counts it once more if it is held. It fails with 40P01, 55P03, or the error that has ended the statement.
+// take acquires a lock, or increments its count if it is held already. It fails with 40P01 on a deadlock, with 55P03 on a timeout, or with the
+// error that has canceled the statement.
 func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, timeout time.Duration) error {
 	if l.holder == nil {
 		l.holder, l.held = s.db.o.Sequencer.Begin(txn.ReadCommitted).WithOwner(s.lockOwner), map[advisoryHold]int{}
@@ -86,8 +91,8 @@ func (l *advisoryLocks) rollbackTo(n int) {
 	}
 }
 
-// restore brings the locks back to an earlier copy of held, for a statement that restarts. It does not wait, so a released lock that
-// another session has taken meanwhile stays lost.
+// restore undoes what a statement has done to the advisory locks, before that statement is run again. earlier is a copy of l.held from before
+// the statement. restore does not wait, so a released lock that another session has taken meanwhile stays lost.
 func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[advisoryHold]int) {
 	for h, count := range l.held {
 		for range count - earlier[h] {
@@ -101,7 +106,7 @@ func (l *advisoryLocks) restore(ctx context.Context, s *Session, earlier map[adv
 	}
 }
 
-// keepSavepoints is called when all savepoints but the first n were released. Their locks then belong to savepoint n.
+// keepSavepoints is called after RELEASE SAVEPOINT has left n savepoints. It moves the locks of the released savepoints to savepoint n.
 func (l *advisoryLocks) keepSavepoints(n int) {
 	for i := len(l.inSavepoints) - 1; i >= 0 && l.inSavepoints[i].savepoints > n; i-- {
 		l.inSavepoints[i].savepoints = n
@@ -140,7 +145,7 @@ func (s *Session) callAdvisory(function string, args []row.Value) (row.Value, er
 			s.warn(codes.Warning, "you don't own a lock of type %s", h.mode)
 		}
 		return row.NewBool(ok), nil
-	case s.db.o.Standby: // the lock would exclude nobody on other nodes
+	case s.db.o.Standby: // Locks are local to a node, so a lock on a follower would not exclude sessions on other nodes.
 		return row.Null, s.db.refuseOnStandby(function + "()")
 	case strings.HasPrefix(function, "pg_try_"):
 		err := locks.take(s.statementContext(), s, h, noWait)
@@ -152,7 +157,7 @@ func (s *Session) callAdvisory(function string, args []row.Value) (row.Value, er
 	return row.NewText(""), locks.take(s.statementContext(), s, h, s.lockTimeout())
 }
 
-// sleep is pg_sleep.
+// sleep implements pg_sleep. It ends early if the statement is canceled.
 func (s *Session) sleep(seconds float64) error {
 	ctx := s.statementContext()
 	t := time.NewTimer(time.Duration(min(max(seconds, 0), 1e9) * float64(time.Second)))

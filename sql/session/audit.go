@@ -2,12 +2,12 @@ package session
 
 import "strings"
 
-// auditKinds are the kinds of event (access.Event) by the first word of a command tag.
+// auditKinds maps the first word of a command tag to the kind of the audit event (access.Event). Other statements are not audited.
 var auditKinds = map[string]string{"CREATE": "definition", "ALTER": "definition", "DROP": "definition", "COMMENT": "definition", "REASSIGN": "definition",
 	"GRANT": "grant", "REVOKE": "grant"}
 
-// audit reports a statement that has changed a definition, a privilege or a shared setting. A statement in a transaction block is reported
-// when it runs, and not at the commit.
+// audit writes an audit event if a statement is DDL, or changes a privilege or a setting of a role, a database or the server. A statement in a
+// transaction block is reported when it runs, and not at the commit.
 func (s *Session) audit(tag, text string) {
 	if s.db.o.Audit == nil {
 		return

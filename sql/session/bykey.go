@@ -10,12 +10,12 @@ import (
 )
 
 // This file has fast paths for the two writes that applications run most: an UPDATE or DELETE by primary key, and an INSERT of one row of
-// values. They find or compute the row without running a query, and share the rest with the general path (dml.go), which runs a query for
-// the rows. In any unusual case they fall back to the general path before they have had an effect. SET miracledb.route = row turns them
-// off.
+// VALUES. The general path (dml.go) runs a query to find or compute the rows. The fast paths replace only that query, and share the remaining
+// code. In any unusual case they fall back to the general path before they have had an effect. SET miracledb.route = row turns them off.
 
-// lockByKey locks the one row that an UPDATE or DELETE names by its primary key, and returns its newest version. The row is nil if the
-// statement is of another kind, would have to wait, or finds no row.
+// lockByKey locks the one row that an UPDATE or DELETE names by its primary key, and returns its encoded key and its newest version. The
+// returned row is nil if the statement does not qualify for this fast path, would have to wait for the lock, or finds no row. The caller then
+// takes the general path.
 func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w *writer, args []row.Value) (key []byte, now row.Row, err error) {
 	rel := w.Relation
 	isSimple := c.repeatable && c.cursor == "" && c.subqueries.deferred == nil
@@ -53,7 +53,8 @@ func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w 
 	return key, now, err
 }
 
-// compileValues compiles the VALUES of an INSERT if that is one row of expressions that need no executor, and otherwise returns nil.
+// compileValues compiles the VALUES of an INSERT for evaluation without a query executor. It returns nil unless source is a single row without
+// subqueries, set-returning functions and functions that run queries.
 func compileValues(source plan.Node) []expr.Evaluator {
 	values, ok := source.(*plan.Values)
 	if !ok || len(values.Rows) != 1 || plan.HasSubquery(values) {
@@ -70,7 +71,8 @@ func compileValues(source plan.Node) []expr.Evaluator {
 	return nil
 }
 
-// eachInserted calls fn with the rows of an INSERT's VALUES or query.
+// eachInserted calls fn with each row of an INSERT's VALUES or query. It evaluates a single row of VALUES directly if it can, and otherwise runs
+// a query.
 func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.ReadState) error) error {
 	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
 		return s.eachSourceRow(ctx, p, c, ectx.Params, fn)

@@ -9,9 +9,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// catchUp matters only when the log is an external Kafka cluster, which may have acknowledged records that this node has not read yet. With
-// miracledb.read = latest it waits for all such records. Otherwise, and for DDL without a query, it waits for those of the tables that the
-// statement changes, and of the tables that foreign keys connect with them.
+// catchUp makes a statement wait for records that an external Kafka cluster has acknowledged, but that this node has not read yet. It does
+// nothing if the node has its own log.
+//
+// With miracledb.read = latest it waits for the records of all topics, unless the statement is DDL without a query. Otherwise it waits only for
+// the topics of the tables that the statement changes, and of the tables that foreign keys connect with those.
 func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	if s.db.o.Log.Shared() == nil || !p.TakesSnapshot() {
 		return nil
@@ -52,13 +54,13 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 	}
 	err := s.db.o.Sequencer.CatchUp(ctx, topics...)
 	if defines && ctx.Err() == nil {
-		return nil // a relation whose topic cannot be read can still be altered
+		return nil // DDL must also work on a relation whose topic cannot be read.
 	}
 	return err
 }
 
-// LargestBatch returns the size in bytes of the largest batch that a table's topic accepts. Zero means that only the embedded log's own limit
-// applies.
+// LargestBatch returns the size in bytes of the largest record batch that a table's topic accepts in an external Kafka cluster. It returns zero
+// if the node has its own log, where only that log's general limit applies.
 func (r *Replica) LargestBatch(table *catalog.Relation) int {
 	if shared := r.s.db.o.Log.Shared(); shared != nil {
 		return shared.LargestBatch(table.Topic)

@@ -20,19 +20,23 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// This file implements the SQL function changes(), the change feed of a relation. Options.Changes supplies the rows, and changeRows passes them
+// to the query executor. With follow => true the rows never end, and the query waits for further commits. A cursor over such a query uses
+// endlessRows, so that a FETCH can return the rows that have arrived so far.
+
 // Changes are the rows of one call of the SQL function changes(), which returns the committed inserts, updates and deletes of a relation.
 type Changes interface {
-	// Next returns the next rows that were committed before the last Advance, or before changes() was called. It returns no rows once it has
-	// returned them all.
+	// Next returns the next batch of the changes that were committed before the last call of Advance, or else before changes() was called. It
+	// returns an empty batch once it has returned them all.
 	Next(ctx context.Context) ([]row.Row, error)
-	// Advance extends the range of Next to what has been committed since. If wait is set, it returns only after a further commit.
+	// Advance lets Next continue with the changes that have been committed since. If wait is set, Advance blocks until there is a further commit.
 	Advance(ctx context.Context, wait bool) error
 	// Position returns the Position up to which Next returns changes.
 	Position() log.Position
 	Close()
 }
 
-// MayFollow fails with 42501 unless a role may get all changes of a relation now.
+// MayFollow fails with 42501 unless the current privileges allow a role to read all changes of a relation.
 func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
 	id := max(rel.Database, catalog.DatabaseID)
 	snap := d.o.Catalog.Current().In(id)
@@ -73,7 +77,7 @@ func (s routeAdapter) Changes(ctx context.Context, args row.Row, columns []row.T
 	return &changeRows{s: s.Session, ctx: ctx, changes: changes, signer: signer, rel: rel, role: s.who().Role.OID, follow: follow}, nil
 }
 
-// changeRows is the row executor's iterator over Changes.
+// changeRows is the exec.Iterator through which a query reads the rows of one call of changes().
 type changeRows struct {
 	s       *Session
 	ctx     context.Context
@@ -82,12 +86,12 @@ type changeRows struct {
 	rel     *catalog.Relation
 	role    uint32
 	follow  bool
-	// advanced is the context of the statement that last called Advance. The first Advance of each statement does not wait, so the statement
-	// gets what is already committed before it blocks.
+	// advanced is the context of the statement that last called Changes.Advance, and so tells whether a call is the first of its statement. The
+	// first call does not wait, so that the statement gets what is already committed before it blocks.
 	advanced context.Context
 }
 
-// context returns the context of the running statement. A cursor outlives the statement that declared it, so it uses that of the FETCH.
+// context returns the context that cancels a read. A cursor outlives the statement that declared it, so it uses the context of the running FETCH.
 func (c *changeRows) context() context.Context {
 	if c.s.fetching || c.ctx.Done() == nil {
 		return c.s.statementContext()
@@ -112,7 +116,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 				return nil, err
 			}
 		}
-		ctx := c.context() // If onWait has suspended a FETCH, this is the context of the next one.
+		ctx := c.context() // onWait may have suspended the query until a later FETCH, which has another context.
 		if err := c.changes.Advance(ctx, c.advanced == ctx); err != nil {
 			return nil, err
 		}
@@ -120,7 +124,8 @@ func (c *changeRows) Next() ([]row.Row, error) {
 	}
 }
 
-// sign signs each row's _token, from which a client can resume, so that a user of an identity provider cannot forge an earlier one.
+// sign signs the first column of each row, _token, which is the resume token. A user who has logged in through an identity provider may not
+// read the past, and the signature keeps that user from forging an earlier token. Other sessions have no signer.
 func (c *changeRows) sign(rows []row.Row) {
 	if c.signer == nil {
 		return
@@ -137,11 +142,12 @@ func (c *changeRows) Close() error {
 	return nil
 }
 
-// errCaughtUp is the error that endlessRows returns before it waits for further commits. Next may be called again.
+// errCaughtUp is returned by endlessRows.Next when the query would have to wait for a further commit. It is not a failure, and Next may be
+// called again.
 var errCaughtUp = errors.New("no further changes yet")
 
-// endlessRows are the rows of a cursor over changes(). The query runs as a coroutine, so that a FETCH can return from the middle of the executor's
-// operators and the next FETCH can go on there.
+// endlessRows are the rows of a cursor over a changes() call that waits for further commits. The query runs as a coroutine, so that a FETCH can
+// return while the executor is waiting deep in its call stack, and the next FETCH can continue at that point.
 type endlessRows struct {
 	s    *Session
 	rows batches
@@ -161,7 +167,8 @@ func newEndlessRows(s *Session, rows batches) *endlessRows {
 	return e
 }
 
-// Next resumes the query. Where the query would wait for a commit, it calls onWait, which suspends it again with errCaughtUp.
+// Next resumes the query until it has a batch or would wait for a commit. Before a wait, the query calls the session's onWait. Next replaces
+// that callback for its own duration with one that suspends the query and makes Next return errCaughtUp.
 func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
 	defer func(before func() error) { e.s.onWait, e.s.fetching = before, false }(e.s.onWait)
 	e.s.fetching = true

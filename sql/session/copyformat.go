@@ -11,7 +11,8 @@ import (
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
-// copyFormat reads COPY's options with PostgreSQL's defaults and rules (COPY, ProcessCopyOptions).
+// copyFormat validates the options of a COPY statement, and returns the data format that they describe. The defaults and rules are those of
+// PostgreSQL's function ProcessCopyOptions.
 func copyFormat(st *plan.Copy) (sql.CopyFormat, error) {
 	f := sql.CopyFormat{Format: st.Format, Delimiter: '\t', Null: `\N`, Quote: '"'}
 	if f.Format == "" {
@@ -38,6 +39,7 @@ func copyFormat(st *plan.Copy) (sql.CopyFormat, error) {
 	return f, nil
 }
 
+// copyOption applies one option of COPY to f, whose Format must be set already.
 func copyOption(f *sql.CopyFormat, name, value string) error {
 	one := func() (byte, error) {
 		if len(value) != 1 {

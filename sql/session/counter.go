@@ -13,21 +13,24 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A counter hands out the values of a sequence from memory. It reserves a block of values in the log before it hands out the first of them.
-// Most values therefore cost no append, and none is handed out twice: after a crash the rest of the block is skipped.
+// This file produces the values of sequences. Each sequence has a counter in memory, which reserves a block of values in the log before it
+// hands out the first of them. Most values therefore cost no append, and none is handed out twice: after a crash the rest of the block is
+// skipped. The blocks grow while a sequence is used heavily.
 
 const (
-	// minBlockSize is the number of values that PostgreSQL logs ahead (SEQ_LOG_VALS). A rarely used sequence skips at most this many at a crash.
+	// minBlockSize is the size of a sequence's first block of reserved values, and equals PostgreSQL's SEQ_LOG_VALS. A rarely used sequence skips
+	// at most this many values at a crash.
 	minBlockSize = 32
 	// maxBlockSize is the most values that one append reserves. It keeps a load of a million rows at a few dozen appends.
 	maxBlockSize = 1 << 16
-	// blockGrowthWindow is how soon the reserved values must be used up for the next reservation to be larger.
+	// blockGrowthWindow decides the size of the next block of reserved values. The size doubles if the last block was used up within this time.
+	// It returns to minBlockSize if the last block has lasted over ten times as long.
 	blockGrowthWindow = 10 * time.Second
-	// blockRangeDivisor limits one reservation to this fraction of the sequence's range, so that a crash costs a smallint sequence few values.
+	// blockRangeDivisor limits a block to the sequence's range divided by this number, so that a smallint sequence loses few values at a crash.
 	blockRangeDivisor = 1024
 )
 
-// counters has the counters that have been used since the Database was created, by id.
+// counters has the in-memory state of each sequence that has been used since the Database was created. The key is SequenceInfo.Counter.
 type counters struct {
 	mu struct {
 		sync.Mutex
@@ -35,22 +38,23 @@ type counters struct {
 	}
 }
 
+// counter is the in-memory state of one sequence.
 type counter struct {
 	mu struct {
 		sync.Mutex
-		// last is the newest value if called is set, and otherwise the next value.
+		// last and called are PostgreSQL's last_value and is_called: last has been handed out if called is set, and is the next value otherwise.
 		last   int64
 		called bool
 		// left is the number of reserved values that remain. They were reserved with the increment and bounds of info.
 		left       int64
 		info       catalog.SequenceInfo
-		block      int64     // the size of the last block
+		block      int64     // the number of values in the last reserved block
 		reservedAt time.Time // when the last block was reserved
 	}
 }
 
-// counter returns the counter of a sequence. At its first use in a leadership term, it continues after the last record in the log. A follower
-// caches no counters, and reads that record each time.
+// counter returns the in-memory state of a sequence. At the first use in a leadership term, it loads that state from the sequence's last record
+// in the log. A follower caches no counters, and reads that record each time.
 func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter, error) {
 	id := rel.Sequence.Counter
 	d.counters.mu.Lock()
@@ -82,7 +86,7 @@ func (d *Database) counter(ctx context.Context, rel *catalog.Relation) (*counter
 	return c, nil
 }
 
-// forget drops the counter of a sequence that has gone.
+// forget drops the counter of a sequence that has been dropped.
 func (c *counters) forget(rel *catalog.Relation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -94,7 +98,7 @@ func (c *counter) next(ctx context.Context, d *Database, rel *catalog.Relation) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	info := *rel.Sequence
-	info.Start, info.Cache = 0, 0 // they do not affect the reserved values
+	info.Start, info.Cache = 0, 0 // A change of these two options does not invalidate the reserved values.
 	if c.mu.left == 0 || c.mu.info != info {
 		c.mu.info, c.mu.left = info, 0
 		if err := c.reserve(ctx, d, rel); err != nil {
@@ -122,7 +126,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 				}
 				return errs.SQL(codes.SequenceGeneratorLimitExceeded, "nextval: reached %s value of sequence %q (%d)", word, rel.Name, bound)
 			}
-			// The wrap-around makes the bound the next value. The record below makes that durable, however the server ends.
+			// A CYCLE sequence restarts at its other bound. The record that logCounter writes below makes the restart survive a crash.
 			first = info.Min
 			if info.Increment < 0 {
 				first = info.Max
@@ -141,7 +145,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 	}
 	c.mu.reservedAt = now
 	share := max(minBlockSize, (uint64(info.Max)-uint64(info.Min))/blockRangeDivisor)
-	n := int64(min(uint64(c.mu.block)-1, share-1, valuesAfter(info, first))) + 1 // valuesAfter may be the greatest uint64.
+	n := int64(min(uint64(c.mu.block)-1, share-1, valuesAfter(info, first))) + 1 // The 1 is added last, because valuesAfter+1 could overflow.
 	if err := d.logCounter(ctx, rel, catalog.Count{Counter: info.Counter, Last: first + (n-1)*info.Increment, Called: true}); err != nil {
 		return err
 	}
@@ -149,7 +153,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 	return nil
 }
 
-// valuesAfter is how many values there are after n before the bound.
+// valuesAfter returns how many values a sequence can produce after n until it reaches its MAXVALUE or MINVALUE.
 func valuesAfter(info *catalog.SequenceInfo, n int64) uint64 {
 	switch {
 	case info.Increment > 0 && n < info.Max:
@@ -178,7 +182,7 @@ func (c *counter) save(ctx context.Context, d *Database, rel *catalog.Relation) 
 	if c.mu.left == 0 {
 		return nil
 	}
-	c.mu.left = 0 // also after an error, since the record may have been written
+	c.mu.left = 0 // The reservation ends even after an error, since the record may have been written.
 	return d.logCounter(ctx, rel, catalog.Count{Counter: rel.Sequence.Counter, Last: c.mu.last, Called: c.mu.called})
 }
 
@@ -191,7 +195,7 @@ func (c *counter) state() (last int64, called bool, left int64) {
 // logCounter writes a sequence's counter to the log, and returns once that is durable.
 func (d *Database) logCounter(ctx context.Context, rel *catalog.Relation, n catalog.Count) error {
 	if rel.Temporary() {
-		return nil // it ends with the server
+		return nil // A temporary sequence does not survive a restart.
 	}
 	enc := ingest.NewEncoder(d.o.Clock.Now(), func(log.TopicID) int32 { return 1 }, 0)
 	if err := enc.Catalog(&catalog.Record{ID: rel.ID, Count: &n}); err != nil {

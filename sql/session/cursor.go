@@ -24,38 +24,41 @@ import (
 
 // cursor is a query that SQL's DECLARE opened. Its rows are computed as they are fetched, from the state of the database at the DECLARE.
 type cursor struct {
-	// batchBytes is the memory of the latest batch.
+	// batchBytes is the size in memory of the latest batch from the query.
 	batchBytes limit.Bytes
 	st         *plan.DeclareCursor
 	columns    []sql.Column
-	// rows has the rows that have not been read yet. It is nil after the last.
+	// rows is the running query. It is nil once the query has returned its last row.
 	rows   batches
 	unread []row.Row // the unread rows of the latest batch
-	// spool has the rows read so far, from number spoolStart+1 on, so that the cursor can move back. It is nil if the cursor only moves forward.
+	// spool keeps the rows that have been read, so that the cursor can return to them. It lacks the first spoolStart rows. It is nil for a cursor
+	// that only moves forward, until a commit stores the remaining rows of a cursor WITH HOLD in it.
 	spool      *exec.Spool
 	spoolStart int64
-	spoolBytes limit.Bytes // of spool
-	// rowsRead is the number of rows read. position is the number of the current row: 0 before the first row, and rowsRead+1 after the last.
+	spoolBytes limit.Bytes // the size of the rows that were added to spool
+	// rowsRead is the number of rows that have been taken from the query. position is the number of the current row: it is 0 before the first row,
+	// and rowsRead+1 after the last.
 	rowsRead, position int64
-	current            row.Row // the current row
+	current            row.Row // the row at position, or nil if there is none
 	// level is the number of savepoints when the cursor was declared. A rollback to one of them closes the cursor.
 	level int
-	// changes is how many changes the transaction had made when it was declared.
+	// changes is the number of row changes that the transaction had made at the DECLARE. WHERE CURRENT OF follows a row through the later ones.
 	changes int
-	// held says that the transaction that declared it has committed.
+	// held is set for a cursor WITH HOLD once the transaction that declared it has committed.
 	held bool
 	// source is the query text that contains the DECLARE, for pg_cursors.
 	source  string
 	created time.Time
 }
 
-// maxImplicitScrollBytes bounds the rows that are kept for a cursor declared without SCROLL, NO SCROLL or WITH HOLD, since PostgreSQL lets most
-// such cursors move back too. A cursor that has read more drops its rows, and only moves forward from then on.
+// maxImplicitScrollBytes bounds the rows that are kept for a cursor declared without SCROLL, NO SCROLL or WITH HOLD. Rows are kept because
+// PostgreSQL lets most such cursors move backward too. A cursor that has read more drops its rows, and only moves forward from then on.
 const maxImplicitScrollBytes = 4 * limit.MiB
 
-// cursorMemory is how much of its rows a cursor keeps in memory. The others are in a temporary file.
+// cursorMemory is the size of the rows that a cursor keeps in memory. Further rows go to a temporary file.
 const cursorMemory = 8 * limit.MiB
 
+// declare implements DECLARE. It starts the query, whose rows FETCH reads later.
 func (s *frame) declare(ctx context.Context, p *prepared, st *plan.DeclareCursor, args []row.Value) error {
 	if !s.inBlock() && !st.Hold {
 		return errs.SQL(codes.NoActiveSQLTransaction, "DECLARE CURSOR can only be used in transaction blocks")
@@ -68,7 +71,7 @@ func (s *frame) declare(ctx context.Context, p *prepared, st *plan.DeclareCursor
 		return err
 	}
 	tx := s.begin()
-	// The cursor outlives this statement's context: it ends with the transaction.
+	// The query outlives this statement, so it gets a context of its own. Canceling the statement cancels the query only until declare returns.
 	query, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancelWith(ctx, cancel)()
 	endless := plan.Follows(st.Query) // The query reads a changes() that waits for further commits.
@@ -99,11 +102,12 @@ func locksRows(query plan.Node) (locks bool) {
 	return locks
 }
 
-// cursorRows are the rows of a query that outlives statements. Canceling the statement that waits for them ends the query.
+// cursorRows are the rows of a cursor's query, which has its own context because it outlives the DECLARE. Canceling a FETCH that waits in Next
+// cancels the query too.
 type cursorRows struct {
 	batches
 	cancel context.CancelCauseFunc
-	// moment is the fixed state of the database that the query's stable functions read, or nil.
+	// moment is the snapshot that the stable functions in the query read, or nil. Close releases it.
 	moment *route.Moment
 }
 
@@ -131,7 +135,7 @@ func (s *Session) Cursor(name string) ([]sql.Column, bool) {
 	return c.columns, true
 }
 
-// next reads one more row of the query; nil at its end.
+// next reads one more row from the query, and adds it to the spool if the cursor has one. It returns nil after the last row.
 func (c *cursor) next(ctx context.Context) (row.Row, error) {
 	for len(c.unread) == 0 {
 		if c.rows == nil {
@@ -166,8 +170,8 @@ func (c *cursor) next(ctx context.Context) (row.Row, error) {
 	return r, nil
 }
 
-// move positions the cursor on row n, and reads as far as needed. It returns nil if there is no such row, and the cursor is then before the
-// first row or after the last.
+// move positions the cursor on row n, counted from 1, and reads the query as far as needed. It returns nil if there is no such row, and the
+// cursor is then before the first row or after the last.
 func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
 	c.current = nil
 	if n <= 0 {
@@ -201,13 +205,14 @@ func (c *cursor) move(ctx context.Context, n int64) (row.Row, error) {
 // fetchIterator iterates over the rows of one FETCH or MOVE.
 type fetchIterator struct {
 	c *cursor
-	// step is 1 or -1, and left is the number of steps that remain. first is the row to begin with, or 0 to step from the current row.
+	// step is 1 for a forward and -1 for a backward fetch, and left is the number of rows still to fetch. first is the number of the row to begin
+	// with, or 0 to begin one step from the current row.
 	step, left, first int64
 	out               []row.Row
 	done, hasMoved    bool
 }
 
-// fetchRows is how many rows of a FETCH are given at once.
+// fetchRows is the most rows in one batch of a FETCH's result.
 const fetchRows = 1024
 
 func (f *fetchIterator) Next(ctx context.Context) ([]row.Row, error) {
@@ -218,7 +223,7 @@ func (f *fetchIterator) Next(ctx context.Context) ([]row.Row, error) {
 			n = f.c.position + f.step
 		}
 		r, err := f.c.move(ctx, n)
-		if err == errCaughtUp { // a FETCH from changes() waits for its first row only
+		if err == errCaughtUp { // A cursor over changes() has no further row yet. FETCH waits only if it has not got any row.
 			f.done = f.hasMoved
 			continue
 		}
@@ -253,7 +258,7 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetchIterator, err
 		switch {
 		case st.Direction == plan.Relative:
 			to = c.position + st.Count
-		case to < 0: // from the end
+		case to < 0: // A negative ABSOLUTE counts from the last row, so all rows must be read first.
 			if !c.scrolls() {
 				return nil, c.forwardOnlyError()
 			}
@@ -331,17 +336,18 @@ func (s *Session) cursor(name string) (*cursor, error) {
 	return nil, errs.SQL(codes.InvalidCursorName, "cursor %q does not exist", name)
 }
 
-// currentOfCursor returns the row of a table on which a cursor is positioned, for WHERE CURRENT OF.
+// currentOfCursor returns the row of a table on which a cursor is positioned, for WHERE CURRENT OF. It returns no row if that row has been
+// deleted.
 func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.Relation) ([]row.Row, error) {
 	c, err := s.cursor(name)
 	if err != nil {
 		return nil, err
 	}
-	// A leaf is an entry in the FROM of the cursor's query. Its columns are hidden in the cursor's rows, from l.At on.
+	// A plan.Leaf is one item in the FROM clause of the cursor's query. The cursor's rows carry its columns as hidden columns, from index At on.
 	locks := slices.ContainsFunc(c.st.Leaves, func(l *plan.Leaf) bool { return l.Lock != 0 })
 	reads := func(l *plan.Leaf) bool {
 		scansTable := l.Relation != nil && l.Relation.ID == rel.ID
-		// If the cursor locks any rows, only the scans that lock count.
+		// If the query has FOR UPDATE or FOR SHARE, only a scan that locks its rows can be the target.
 		return scansTable && (l.Lock != 0 || !locks)
 	}
 	i := slices.IndexFunc(c.st.Leaves, reads)
@@ -356,7 +362,7 @@ func (s *frame) currentOfCursor(ctx context.Context, name string, rel *catalog.R
 	l := c.st.Leaves[i]
 	seen := c.current[l.At : l.At+l.Width]
 	key := make([]row.Value, len(rel.Key))
-	// The leaf has either all columns of the table, or only those of the key, in the table's order.
+	// The hidden columns in seen are either all columns of the table, or only its key columns in the order of the table's columns.
 	for j, column := range rel.Key {
 		if l.Width > len(rel.Key) {
 			key[j] = seen[column]
@@ -415,7 +421,7 @@ func (s *Session) holdCursors(ctx context.Context) error {
 		if c.held || !c.st.Hold {
 			continue
 		}
-		if c.spool == nil { // it goes forward only
+		if c.spool == nil { // A forward-only cursor has kept no rows, so its spool begins at the next row.
 			c.spool, c.spoolStart = exec.NewSpool(cursorMemory, s.db.o.Memory, s.reader.Spill()), c.rowsRead
 		}
 		for {

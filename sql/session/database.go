@@ -36,7 +36,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Options are the parts that sessions work with.
+// Options are the components and the configuration that all sessions of a Database share.
 type Options struct {
 	// Purges tracks the removal of erased data from disk.
 	Purges admin.Purges
@@ -48,71 +48,73 @@ type Options struct {
 	Views     *heap.Store      // rows of materialized views
 	Versions  *views.Latest[*version.Version]
 	Sequencer *txn.Sequencer
-	// Engine is the analytical engine. If it is nil, every query goes to the row executor.
+	// Engine is DuckDB, the analytical engine for large queries. If it is nil, every query runs in the row executor (sql/exec).
 	Engine *duck.Engine
 	Clock  clock.Clock
-	// Codec returns a record codec of a stream, which the caller need not share.
+	// Codec returns a codec for the records of a stream. The codec is for the caller's exclusive use.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
-	// WaitApplied waits until the tables' heap has applied p.
+	// WaitApplied waits until the stored rows of tables reflect the log up to p.
 	WaitApplied func(ctx context.Context, p log.Position) error
 	// Circuits keeps the materialized views current.
 	Circuits Circuits
 	// Storage lists what uses the disk. It may be nil.
 	Storage func() []pgcatalog.Stored
-	// HistoryHolds lists what keeps old data from being removed, such as a reader of the past. It may be nil.
+	// HistoryHolds lists what keeps old data from being removed, such as a query of an earlier state (miracledb.as_of). It may be nil.
 	HistoryHolds func() []pgcatalog.HistoryHold
-	// HistoryStart returns the oldest time that miracledb.as_of may name. The zero time allows any that the stores have. It may be nil.
+	// HistoryStart returns the oldest time that miracledb.as_of may name. If it is nil or returns the zero time, every time whose data is still
+	// stored is allowed.
 	HistoryStart func() time.Time
-	// Filling tells which index is being filled, and how many of its table's rows it has; ok is false when none is.
+	// Filling reports the progress of the index that is being built: its table has rows rows, of which done are indexed. ok is false if no index
+	// is being built.
 	Filling func() (relation, index delta.RelationID, rows, done int64, ok bool)
-	// StageIndex starts to write the entries of a table's new index before its definition is committed. rel is the definition that has the
-	// index. It may be nil.
+	// StageIndex starts to build a table's new index before the CREATE INDEX is committed. rel is the table's new definition, which includes the
+	// index. StageIndex may be nil.
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex
-	// Publisher runs the publications.
+	// Publisher runs the publications, which send the changes of relations to topics and webhooks.
 	Publisher Publisher
-	// Changes opens a call of changes() whose rows have the given columns. since is the token at which to resume. If it is empty, the changes
-	// start now, and with snapshot they are preceded by the rows that exist.
+	// Changes opens the change feed for a call of the SQL function changes(), with rows of the given columns. since is the resume token. If it is
+	// empty, the feed starts at the present, and if snapshot is set too, the relation's existing rows come first.
 	Changes func(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (Changes, error)
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values. Zero means an eighth of the machine's memory.
 	MaxTransaction limit.Bytes
-	// QueryMemory is what the row executor holds for one statement before it uses Spill: see exec.Options.
+	// QueryMemory is how much memory one statement may use in the row executor before it writes to temporary files in Spill. See exec.Options.
 	QueryMemory limit.Bytes
 	Spill       *spill.Space
-	// Memory is the pool that all statements share. Nil means no limit.
+	// Memory is the memory pool that all statements share. Nil means no limit.
 	Memory *limit.Pool
-	// Settings has the values of fixed settings with which the server was started, by their names in lower case.
+	// Settings has the values of the settings that the server's configuration fixes, by their names in lower case.
 	Settings map[string]string
 	// MaxSessions bounds the open sessions. Zero means 1000. The last ReservedSessions of them are for superusers.
 	MaxSessions int
-	// Meter may be nil.
+	// Meter receives the metrics of statements. It may be nil.
 	Meter Meter
 	// Audit is called for each change of a definition, a grant or a setting of a role, a database or the server, with the user who made it.
 	// It may be nil.
 	Audit func(kind, user, remote, statement string)
 	// Slow is called for each statement that reaches log_min_duration_statement; it may be nil.
 	Slow func(SlowStatement)
-	// Features is the directory in which each optional feature (package features) has a subdirectory for the files of its SQL functions. If
-	// it is empty, they get no directory.
+	// Features is the directory in which each optional feature (package features) has a subdirectory for the files of its SQL functions. If it is
+	// empty, the features have no such directories.
 	Features string
-	// Disk lets DROP and TRUNCATE work on a full disk; it may be nil.
+	// Disk reports the free space of the data volume, and lets DROP and TRUNCATE work when it is full. It may be nil.
 	Disk Disk
 	// Recovered is closed when the log has been replayed. No session opens before that. If it is nil, sessions open at once.
 	Recovered <-chan struct{}
-	// RecoveryPatience is how long Start waits for the views. Zero means until they have recovered.
+	// RecoveryPatience is how long Database.Start waits for the materialized views to recover. Zero means no limit.
 	RecoveryPatience time.Duration
-	// Replication is nil on a node that is alone.
+	// Replication connects the node with the other members of its cluster. It is nil on a single node.
 	Replication Replication
-	// Standby makes the sessions those of a follower, which only read. It needs Replication.
+	// Standby is set on a follower, whose sessions can only read. Replication must then be set too.
 	Standby bool
-	// Frozen says that the log never grows, so nothing need wait for later appends.
+	// Frozen says that the log will never grow, as on a restored shard. Sessions then skip the waits that only a later append could end.
 	Frozen bool
 	// Shard says which partitions of each sharded relation this node stores.
 	Shard log.Shard
-	// Shards is nil outside a sharded cluster.
+	// Shards runs queries across the shards of a sharded cluster. It is nil outside such a cluster.
 	Shards *dist.Cluster
 }
 
-// Database opens sessions. It implements sql.Database.
+// Database opens sessions, and holds what they share, such as cached plans, roles and sequence counters. It implements sql.Database.
 type Database struct {
 	o           Options
 	plans       *planCache
@@ -121,7 +123,7 @@ type Database struct {
 	stores      *route.Stores
 	definitions *schemachange.Database
 	nextPID     atomic.Int32
-	lastTxID    atomic.Int64 // see transactionID
+	lastTxID    atomic.Int64 // the newest value that txid_current() has returned in any session
 	roleCache   roleCache
 	started     time.Time
 	notifyHub   notifyHub
@@ -136,7 +138,7 @@ type Database struct {
 
 var _ sql.Database = (*Database)(nil)
 
-// New makes a database over its parts.
+// New returns a Database that uses the components in o. It fills in the defaults of unset options.
 func New(o Options) *Database {
 	if o.MaxSessions == 0 {
 		o.MaxSessions = 1000
@@ -201,12 +203,12 @@ func New(o Options) *Database {
 	return d
 }
 
-// Work runs a part of another session's query over this node's shard.
+// Work runs this node's part of a distributed query, over the rows of this node's shard.
 func (d *Database) Work(ctx context.Context, v dist.Version, task *dist.Task) (dist.Rows, error) {
 	return d.stores.Work(ctx, v, task)
 }
 
-// Cancel asks a session's running statement to end.
+// Cancel cancels the running statement of the session pid, provided that secret is that session's cancel key.
 func (d *Database) Cancel(pid int32, secret uint32) {
 	d.mu.Lock()
 	s := d.mu.sessions[pid]

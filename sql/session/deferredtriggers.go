@@ -13,10 +13,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file queues the constraint triggers that are deferred, and fires them at the commit or when SET CONSTRAINTS makes them immediate.
+
 // deferredTriggers are the constraint triggers that wait for the end of the transaction.
 type deferredTriggers struct {
 	events []deferredTrigger
-	// saved has the state at each savepoint, by its depth.
+	// saved has the queue and the SET CONSTRAINTS state at each savepoint, for a rollback to it. The key is the savepoint's nesting depth.
 	saved map[int]savedDeferrals
 }
 
@@ -28,7 +30,7 @@ type savedDeferrals struct {
 type deferredTrigger struct {
 	function *routine.Function
 	event    *routine.Firing
-	// bytes is the memory of this event and all before it.
+	// bytes is the total size of the rows of this queue entry and of all earlier entries.
 	bytes int64
 }
 
@@ -39,7 +41,8 @@ func (d *deferredTriggers) savepoint(depth int, timing write.Timing) {
 	d.saved[depth] = savedDeferrals{d.events, timing}
 }
 
-// rewindWrites is called after a rollback to a savepoint. deferred has the triggers that were deferred at that savepoint.
+// rewindWrites resets the queue of deferred triggers and the state of the constraint checks after a rollback to a savepoint. deferred is the
+// queue as it was at that savepoint.
 func (s *Session) rewindWrites(deferred []deferredTrigger) {
 	s.deferred.events = deferred
 	if s.writes != nil {
@@ -59,12 +62,13 @@ func (s *Session) deferTrigger(function *routine.Function, e *routine.Firing) er
 	return nil
 }
 
-// fireDeferred runs the triggers that SET CONSTRAINTS has made immediate, or with all every deferred trigger, before a commit. A trigger
-// may defer further triggers, so it repeats until none is due.
+// fireDeferred runs deferred triggers. If the argument all is set, as before a commit, it runs every one. Otherwise it runs those that SET
+// CONSTRAINTS has made immediate. A trigger may defer further triggers, so it repeats until none is due.
 func (s *Session) fireDeferred(ctx context.Context, all bool) error {
-	if len(s.deferred.events) > 0 && !s.isStatementRunning() { // an implicit commit comes after its statement
+	// An implicit commit runs after its statement has ended. It is registered as a running statement, so that the client can cancel the triggers.
+	if len(s.deferred.events) > 0 && !s.isStatementRunning() {
 		_, done := s.beginActivity(ctx, "COMMIT")
-		defer s.lockOwner.SetWorking(true) // done marks the session as idle, but the commit continues.
+		defer s.lockOwner.SetWorking(true) // This runs after done(), which marks the session as idle although the commit continues.
 		defer done()
 	}
 	due := func(d deferredTrigger) bool { return all || !s.writes.Defers(d.event.Trigger) }

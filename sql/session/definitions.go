@@ -48,7 +48,7 @@ func (s ddlAdapter) EachStored(ctx context.Context, stream *catalog.Relation, fn
 	return s.reader.EachStored(ctx, stream, fn)
 }
 
-// InSchema implements schemachange.Queries.
+// InSchema implements schemachange.Queries. It calls f with a schema at the front of the search path.
 func (s ddlAdapter) InSchema(schema string, f func() error) error {
 	path := s.settings.Value("search_path")
 	set := func(to string) error { return s.settings.Set("search_path", to, true) }
@@ -62,7 +62,7 @@ func (s ddlAdapter) InSchema(schema string, f func() error) error {
 	return err
 }
 
-// Run implements schemachange.Queries.
+// Run implements schemachange.Queries. It executes the statements in text, which must return no rows, in the session's transaction.
 func (s ddlAdapter) Run(ctx context.Context, text string) error {
 	list, err := parse.Parse(text)
 	if err != nil {
@@ -80,12 +80,12 @@ func (s ddlAdapter) Run(ctx context.Context, text string) error {
 	return nil
 }
 
-// Try implements schemachange.Queries.
+// Try implements schemachange.Queries. It runs a query and discards its rows, to find out whether it fails.
 func (s ddlAdapter) Try(ctx context.Context, query string) error {
 	return s.EachOf(ctx, query, func(row.Row) error { return nil })
 }
 
-// EachOf implements schemachange.Queries.
+// EachOf implements schemachange.Queries. It runs a query, and calls fn with each row.
 func (s ddlAdapter) EachOf(ctx context.Context, query string, fn func(row.Row) error) error {
 	list, err := parse.Parse(bind.QualifyBuiltins(query, s.snapshot(), s.identify().path))
 	if err != nil {
@@ -114,9 +114,10 @@ func (s ddlAdapter) EachOf(ctx context.Context, query string, fn func(row.Row) e
 	return errors.Join(err, r.Close())
 }
 
-// awaitDefined waits after a commit until what it defined can be used: tables at once, a materialized view once it has
-// been computed, and a relation over existing records once its rows are durable. It also waits for the column store to erase the
-// events of a key.
+// awaitDefined waits after a commit until the relations that the commit has defined can be used. rs are its catalog records, and pos is its
+// Position. A new, empty table needs no wait. A materialized view must have been computed, and a relation that was declared over a topic with
+// existing records must have durable rows. If the commit has erased a key of a keyed stream, awaitDefined also waits until the column store has
+// removed that key's events.
 func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos log.Position) error {
 	for _, r := range rs {
 		rel := s.findAwaited(r)
@@ -126,7 +127,7 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 		err := s.awaitRelation(ctx, rel, pos)
 		cause, interrupted := errors.AsType[*errs.Error](context.Cause(ctx))
 		if err != nil && interrupted && cause.State == codes.AdminShutdown {
-			return nil // The session is ending, and its last answer must be that it has committed.
+			return nil // The session is being terminated, but the client must still learn that its transaction has committed.
 		}
 		if err != nil && interrupted && cause.State == codes.QueryCanceled { // An error would suggest that the commit failed.
 			s.warn(codes.Warning, "canceling the wait for %s %q: the transaction has committed", rel.Kind.Word(), rel.Name)
@@ -139,7 +140,7 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 	return nil
 }
 
-// findAwaited returns the relation that awaitDefined waits for because of a record, or nil.
+// findAwaited returns the relation whose rows a commit must wait for because of the catalog record r, or nil if r needs no wait.
 func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 	if r.Erasure != nil {
 		if rel, ok := s.db.o.Catalog.Current().ByTopic(r.Erasure.Topic); ok && rel.Events != nil {
@@ -156,6 +157,7 @@ func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 	return nil
 }
 
+// awaitRelation waits until the stored rows of a relation reflect the log up to pos. It warns if the relation is a view that has stopped.
 func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
 	held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(rel), rel)...)})
 	if err != nil {
@@ -163,7 +165,7 @@ func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos 
 	}
 	if rel.Kind != catalog.MaterializedView {
 		_, err = held.Value.Columns(ctx, rel.ID)
-	} else if held.Value.View(rel.ID).Broken != nil { // The cause may quote a row, which this role need not be allowed to read.
+	} else if held.Value.View(rel.ID).Broken != nil { // The warning omits the cause, which may quote a row that this role may not read.
 		s.warn(codes.Warning, "materialized view %q is stopped: miracledb_views has the cause", rel.Name)
 	}
 	return errors.Join(err, held.Release())
@@ -176,7 +178,7 @@ func (d *Database) newInternalSession() *Session {
 	return s
 }
 
-// PublicationStatus implements pgcatalog.Publications.
+// PublicationStatus implements pgcatalog.Publications. It returns the state of a publication for the system catalogs.
 func (e *environment) PublicationStatus(p *catalog.Publication) pgcatalog.PublicationStatus {
 	return e.s.db.o.Publisher.Status(p)
 }
@@ -189,18 +191,19 @@ func (d *Database) MayPublish(role uint32, rel *catalog.Relation, topic string) 
 	return d.Guard().May(d.roleCache.current().Name(role), access.Write, topic)
 }
 
-// RouteTopic checks a topic that a column of a published row names, and creates it if it is missing: see schemachange.Changer.RouteTopic.
+// RouteTopic serves a publication that takes each row's target topic from a column. It checks the topic name, and creates the topic if it is
+// missing. See schemachange.Changer.RouteTopic.
 func (d *Database) RouteTopic(ctx context.Context, records *schemachange.Records, name string) error {
 	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.RouteTopic(ctx, records, name)
 }
 
-// Publisher runs the publications that sessions define.
+// Publisher runs the publications that sessions define. A publication sends the changes of relations to a topic or a webhook.
 type Publisher interface {
 	schemachange.Publisher
 	Status(p *catalog.Publication) pgcatalog.PublicationStatus
-	// SettleDeadLetters replays or discards the waiting dead letters of a webhook, and returns their number.
+	// SettleDeadLetters sends again, or else discards, the changes that a publication could not deliver to its webhook. It returns their number.
 	SettleDeadLetters(ctx context.Context, p *catalog.Publication, replay bool) (int64, error)
 }
 
@@ -218,7 +221,7 @@ func (d *Database) AlterTopic(ctx context.Context, topic log.Topic, change func(
 	return s.changer.AlterTopic(ctx, topic, change)
 }
 
-// DropTopic drops a topic without a schema for a Kafka client.
+// DropTopic drops a topic for a Kafka client. The topic must not belong to a table or a stream.
 func (d *Database) DropTopic(ctx context.Context, topic log.Topic) error {
 	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()

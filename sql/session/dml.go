@@ -21,37 +21,38 @@ import (
 )
 
 // This file runs INSERT, UPDATE and DELETE. Each has a source, which is a query that computes the new rows or finds the rows to change. The
-// source takes no locks on the rows to change. UPDATE and DELETE then lock each row that it has found, and change the row's newest version.
-// If that version differs from the one found, READ COMMITTED checks the condition again, or restarts the statement if it cannot
-// (restart.go). sql/write applies the changes, and checks the constraints.
+// source takes no locks on the rows to change. UPDATE and DELETE then lock each row that the source has found, and change the row's newest
+// version. If that version differs from the one found, READ COMMITTED checks the WHERE condition again on the new version. Where one row is not
+// enough for that, as with a join, it restarts the statement (restart.go). sql/write applies the changes, and checks the constraints.
 
-// compiledWrite holds the compiled expressions of a writing statement.
+// compiledWrite holds the compiled expressions of an INSERT, UPDATE, DELETE or MERGE.
 type compiledWrite struct {
-	source    plan.Node        // finds the rows
-	defaults  []expr.Evaluator // by column; nil where the value is given or NULL
-	values    []expr.Evaluator // see compileValues
+	source    plan.Node        // the query that computes the new rows, or finds the rows to change
+	defaults  []expr.Evaluator // the default of each column; nil if the statement gives a value or the default is NULL
+	values    []expr.Evaluator // the single VALUES row of an INSERT that needs no query; otherwise nil
 	conflict  *onConflict
 	set       []expr.Evaluator
 	returning []expr.Evaluator
-	// rowByRow says that each row of the source is written before the next is computed. callsRoutines says that computing it may read tables.
+	// rowByRow is set if the source query has side effects, so that each of its rows must be written before the next is computed. callsRoutines
+	// is set if the source query calls a user-defined function, which may read tables.
 	rowByRow, callsRoutines bool
-	// subqueries are those of conflict, returning and merge.
+	// subqueries has the subqueries in ON CONFLICT, RETURNING and the WHEN clauses of MERGE.
 	subqueries subqueries
-	// recheck is the condition of an UPDATE or DELETE whose source is a filter over the table: READ COMMITTED checks it
-	// again on a row that changed while its lock was waited for. isFilteredScan says that the source is such a filter, without a subquery.
+	// isFilteredScan is set if an UPDATE or DELETE finds its rows by a scan of its table alone, without a join or a subquery. recheck is then the
+	// scan's condition, or nil if it has none. READ COMMITTED evaluates recheck on a row that another transaction has changed since the scan.
 	recheck        expr.Predicate
 	isFilteredScan bool
-	// repeatable says that isFilteredScan is set and the condition calls no volatile function, so that it may be evaluated twice.
+	// repeatable is set if the condition may safely be evaluated twice: isFilteredScan is set, and there is no WITH and no volatile function.
 	repeatable bool
-	lock       plan.LockStrength // of the rows found
+	lock       plan.LockStrength // the row lock that UPDATE or DELETE takes
 	merge      []mergeAction
 	checks     []viewCheck
-	// policies are what row security demands of new rows.
+	// policies are the row security checks that new rows must pass.
 	policies []rowPolicy
-	cursor   string // the cursor of WHERE CURRENT OF; "" if the source finds the rows
+	cursor   string // the cursor name in WHERE CURRENT OF, or "" without that clause
 }
 
-// compiled returns the statement's compiledWrite, and builds it with make at the first call.
+// compiled returns the statement's compiled expressions. The first call builds them by calling the argument make, and caches them in p.
 func (p *prepared) compiled(make func() (*compiledWrite, error)) (*compiledWrite, error) {
 	p.once.Lock()
 	defer p.once.Unlock()
@@ -91,7 +92,7 @@ func (s *frame) each(ctx context.Context, p *prepared, n plan.Node, args []row.V
 	return drain(ctx, rs, fn)
 }
 
-// drain calls fn with every row and closes.
+// drain calls fn with every row of rs, and closes rs.
 func drain(ctx context.Context, rs batches, fn func(row.Row) error) error {
 	for {
 		batch, err := rs.Next(ctx)
@@ -147,7 +148,7 @@ func (s *frame) insert(ctx context.Context, p *prepared, st *plan.Insert, args [
 	return ret.result(p, "INSERT 0 "+strconv.FormatInt(n, 10)), nil
 }
 
-// insertRows writes the rows of the source, and counts those that were inserted or updated.
+// insertRows writes the rows of an INSERT's VALUES or query, and returns how many were inserted or, through ON CONFLICT, updated.
 func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c *compiledWrite, ret *returningRows) (n int64, err error) {
 	w, ectx, updated := ret.w, ret.w.ectx, false
 	conflict := c.conflict.toConflict(ctx, s, st.Table, ectx, &updated)
@@ -191,7 +192,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		}
 		n++
 		if conflict != nil && c.returning != nil {
-			// An extra column says whether the row was updated, for xmax in RETURNING.
+			// An extra column says whether ON CONFLICT has updated the row. It supplies the value of xmax in RETURNING.
 			r = append(r[:len(r):len(r)], row.NewBool(updated))
 		}
 		return ret.add(r)
@@ -202,10 +203,11 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	return n - l.skipped, err
 }
 
-// eachSourceRow runs the source of a statement, the query that computes its new rows or finds the rows to change, and calls fn with each
-// row. The source sees the state from before the statement, and not what fn changes, so an INSERT ... SELECT from the same table ends. If
-// the source has no side effects, and is small or has a data-modifying WITH, all rows are read first. Otherwise they are streamed from a
-// pinned snapshot.
+// eachSourceRow runs the source of a statement, which is the query that computes its new rows or finds the rows to change. It calls fn with
+// each row, and with the state of the database in which the row was read.
+//
+// The source must not see what fn changes, or an INSERT ... SELECT from the same table would never end. If the source has no side effects, and
+// is small or has a data-modifying WITH, all rows are therefore read first. Otherwise they are streamed from a snapshot.
 func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite, args []row.Value, fn func(row.Row, txn.ReadState) error) error {
 	r, err := p.route(ctx, c.source)
 	if err == nil {
@@ -238,13 +240,13 @@ func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite
 	return err
 }
 
-// assemble makes a whole row from the columns given and the defaults of the others.
+// assemble builds a complete row of the table. in has the values of the listed columns, and the other columns get their defaults.
 func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) (row.Row, error) {
 	r := make(row.Row, len(w.Relation.Columns))
 	return r, w.assembleInto(r, columns, defaults, in)
 }
 
-// assembleInto is assemble into a row of NULLs.
+// assembleInto is like assemble, but fills r, which must contain only NULLs.
 func (w *writer) assembleInto(r row.Row, columns []int, defaults []expr.Evaluator, in row.Row) (err error) {
 	for i, col := range columns {
 		r[col] = in[i]
@@ -339,8 +341,8 @@ func (s *frame) delete(ctx context.Context, p *prepared, st *plan.Delete, args [
 	})
 }
 
-// changeRows runs an UPDATE or a DELETE. It calls fn with each row that it has found and locked: now is the row's newest version, and
-// source is the row of the statement's source. fn returns the row that RETURNING sees.
+// changeRows runs an UPDATE or a DELETE. It finds and locks the rows, and calls fn to change each. fn gets the row's newest version as the
+// argument now, and the row that the statement's query has returned as source. fn returns the row that RETURNING sees.
 func (s *frame) changeRows(ctx context.Context, p *prepared, c *compiledWrite, table *catalog.Relation, args []row.Value,
 	fn func(w *writer, key []byte, now, source row.Row) (row.Row, error)) (*result, error) {
 	w, err := s.writer(table, s.expression(args))
@@ -395,8 +397,8 @@ func withBindings(with []*plan.Binding, source plan.Node) plan.Node {
 	return &plan.With{Bindings: with, Body: source}
 }
 
-// projectSetSubqueries returns the query that finds the rows of an UPDATE, and its SET expressions. An expression with a subquery becomes a further
-// column of that query, because only the executor can run a subquery.
+// projectSetSubqueries returns the query that finds the rows of an UPDATE, and the SET expressions to evaluate on those rows. Only the query
+// executor can run a subquery. So an expression with a subquery becomes an extra column of the query, and is replaced by a reference to it.
 func projectSetSubqueries(source plan.Node, set []plan.SetColumn) (plan.Node, []expr.Expr) {
 	list := make([]expr.Expr, len(set))
 	inSource := false
@@ -449,7 +451,7 @@ func (c *compiledWrite) compileSource(with []*plan.Binding, source plan.Node, re
 		if !ok {
 			break
 		}
-		conds = append([]expr.Expr{f.Cond}, conds...) // Inner conditions come first, because those of row security must run before the user's.
+		conds = append([]expr.Expr{f.Cond}, conds...) // Inner filters come first, because row security conditions must run before the user's.
 		n = f.Input
 	}
 	_, c.isFilteredScan = n.(*plan.Scan)
@@ -470,8 +472,8 @@ func (c *compiledWrite) compileSource(with []*plan.Binding, source plan.Node, re
 	return c.subqueries.prepare(with)
 }
 
-// eachLockedRow locks each row that an UPDATE or DELETE finds, once, and calls fn with its newest version. If a row has changed since it
-// was found, READ COMMITTED checks it again, and the other isolation levels fail with 40001.
+// eachLockedRow locks each row that an UPDATE or DELETE finds, and calls fn with the row's newest version, once for each row. If a row has
+// changed since it was found, READ COMMITTED checks the condition again, and the other isolation levels fail with 40001.
 func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value,
 	fn func(key []byte, now, source row.Row) error) (n int64, err error) {
 	before := s.tx.Count()
@@ -479,7 +481,7 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 	nestedWrites := s.routines.writes
 	change := func(r row.Row, sight txn.ReadState) error {
 		key := rows.Key(nil, w.Relation, r)
-		if !c.isFilteredScan { // a join may find a row again
+		if !c.isFilteredScan { // A join may return the same target row several times, but the row is changed only once.
 			isFull := len(done) == maxRememberedKeys
 			if done[string(key)] || (isFull && s.tx.Touched(w.Relation.ID, key, before)) {
 				return nil
@@ -488,7 +490,7 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 				done[string(key)] = true
 			}
 		}
-		// A trigger or function that this statement has called has changed the row already.
+		// As in PostgreSQL, it is an error if a trigger or function that this statement has called has already changed the row.
 		if s.routines.writes > nestedWrites && s.tx.Touched(w.Relation.ID, key, before) {
 			return write.ErrTriggeredChange
 		}
@@ -497,10 +499,11 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 			return err
 		}
 		if now.Row == nil {
-			return s.tx.AwaitSeen(ctx) // The row is skipped, so the commit that is the reason for that must be durable.
+			// The row is skipped, possibly because of another commit. That commit must be durable before the client relies on the result.
+			return s.tx.AwaitSeen(ctx)
 		}
 		if now.Changed && now.Own && s.tx.Touched(w.Relation.ID, now.Key, before) {
-			return nil // Its key has changed to that of a row which this statement has changed already.
+			return nil // The row's key has been updated, and this statement has already changed the row at the new key.
 		}
 		n++
 		return fn(now.Key, now.Row, r)
@@ -516,19 +519,20 @@ func (s *frame) eachLockedRow(ctx context.Context, p *prepared, w *writer, c *co
 	return n, err
 }
 
-// maxRememberedKeys bounds the keys that eachLockedRow remembers in order to skip repeated rows. Beyond that, it asks the transaction whether it has
-// changed the row.
+// maxRememberedKeys bounds the set of keys with which eachLockedRow skips the rows that a join returns again. Once the set is full, the
+// function also looks each key up among the transaction's changes.
 const maxRememberedKeys = 100_000
 
-// lockAndRecheck locks a row that an UPDATE or DELETE has found, and returns its newest version. Row is nil if the row was deleted, does not match
-// the condition, or was changed by a data-modifying WITH of the same statement.
+// lockAndRecheck locks a row that an UPDATE or DELETE has found, and returns its newest version. seen is the row as it was found, and sight is
+// the state in which it was read. The result's Row is nil if the row was deleted, no longer matches the condition, or was changed by a
+// data-modifying WITH of the same statement. The error is txn.ErrChanged if the row has changed and its condition needs more than that row.
 func (s *frame) lockAndRecheck(ctx context.Context, w *writer, c *compiledWrite, key []byte, seen row.Row, sight txn.ReadState) (txn.Locked, error) {
 	now, err := w.LockSeen(ctx, key, seen[:len(w.Relation.Columns)], sight, c.lock)
 	switch {
 	case err != nil || now.Row == nil:
 		return now, err
 	case s.hasModifyingCTE && now.Own && s.tx.Touched(w.Relation.ID, now.Key, s.changesBefore):
-		return txn.Locked{}, nil // another part of the statement has changed it
+		return txn.Locked{}, nil // A data-modifying WITH of the same statement has changed the row already.
 	case !now.Changed:
 		return now, nil
 	case !c.isFilteredScan:

@@ -16,18 +16,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// environment is the session as functions (expr.Env) and the system catalogs (pgcatalog.Session) see it.
+// environment gives SQL functions and the system catalogs access to a session. It implements expr.Env and pgcatalog.Session.
 type environment struct {
 	s *Session
 	// held is the version (the state of all stores at one Position) that the running statement reads. It is nil if the statement reads the
 	// newest rows of tables.
 	held route.Version
-	// nested is set in the query of a function.
+	// nested is set within a query that a built-in function runs through Query. Such a query may not run another.
 	nested bool
-	// moment is the fixed state that stable functions read, or nil. allowsCommit says that a procedure may end the transaction.
+	// moment is the snapshot that stable functions read, or nil. allowsCommit is set if a called procedure may run COMMIT and ROLLBACK.
 	moment       *route.Moment
 	allowsCommit bool
-	// shardsErr is the error with which the shards failed to answer earlier in the same scan. They are not asked again.
+	// shardsErr is set once the other shards have failed to report the status of their views. The same scan of a system catalog then does not
+	// ask them again.
 	shardsErr error
 }
 
@@ -44,15 +45,15 @@ func (e *environment) SetSetting(name, value string, local bool) error {
 	return e.s.setOne(&plan.Set{Name: name, Value: value, Local: local})
 }
 
-// ObjectName is the text of a value of a reg* type.
+// ObjectName returns the name of the object with the OID n, which is the text form of a value of type t, such as regclass.
 func (s *Session) ObjectName(t row.OID, n int64) string { return expr.RegName(s.expression(nil), t, n) }
 
-// ObjectID reads the text of a value of a reg* type.
+// ObjectID returns the OID of a named object. It parses the text form of a value of type t, such as regclass.
 func (s *Session) ObjectID(t row.OID, name string) (int64, error) {
 	return expr.RegValue(s.expression(nil), t, name)
 }
 
-// Describe computes a function that needs the session or the system catalogs, such as nextval or pg_get_indexdef.
+// Describe evaluates a built-in function that needs the session or the system catalogs, such as nextval or pg_get_indexdef.
 func (e *environment) Describe(function string, args []row.Value) (row.Value, bool, error) {
 	if v, ok, err := e.s.callBuiltin(function, args); ok || err != nil {
 		return v, ok, err
@@ -60,7 +61,7 @@ func (e *environment) Describe(function string, args []row.Value) (row.Value, bo
 	return pgcatalog.Describe(e, function, args)
 }
 
-// Settings are the rows of pg_settings.
+// Settings returns the session's settings for pg_settings. On a follower it first updates miracledb.age, the replication lag.
 func (e *environment) Settings() *settings.Session {
 	if e.s.db.o.Standby {
 		e.s.settings.Fix(ageSetting, e.s.db.ageInMilliseconds())
@@ -93,7 +94,7 @@ func (e *environment) Cursors() (out []pgcatalog.Cursor) {
 	return out
 }
 
-// LastValue is the newest value of a sequence; NULL before the first.
+// LastValue returns the newest value of a sequence, or NULL if the sequence has produced none or cannot be read.
 func (e *environment) LastValue(sequence *catalog.Relation) row.Value {
 	v, err := e.s.callCounter(e.s.statementContext(), "pg_sequence_last_value", sequence, nil)
 	if err != nil {
@@ -102,7 +103,7 @@ func (e *environment) LastValue(sequence *catalog.Relation) row.Value {
 	return v
 }
 
-// Filling implements pgcatalog.Progress.
+// Filling implements pgcatalog.Progress. It reports the progress of the index that is being built, and ok is false if there is none.
 func (e *environment) Filling() (relation, index delta.RelationID, rows, done int64, ok bool) {
 	if f := e.s.db.o.Filling; f != nil {
 		return f()

@@ -12,11 +12,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ReconcileErasures makes the catalog and the log's properties agree on which keys have been erased. Both list the erasures. After a
-// restore to an earlier time the properties have erasures that the catalog lacks, and those keys are erased again. After a crash right
-// after an erasure's commit, the properties lack that erasure.
+// ReconcileErasures makes the two lists of erasures agree. An erasure is the permanent removal of one key's data, and it is recorded both in the
+// catalog and in the log's properties, which no restore takes back.
+//
+// After a restore to an earlier time, the properties have erasures that the catalog lacks, and those keys are erased again. After a crash right
+// after an erasure's commit, the properties lack that erasure, and it is added to them.
 func (d *Database) ReconcileErasures(ctx context.Context) error {
-	// unlisted ends with the erasures that only the catalog has, and missing with those that only the properties have.
+	// After the two loops, unlisted has the erasures that the log's properties lack, and missing has those that the catalog lacks.
 	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
 	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {
 		for _, entry := range e.Listed() {
@@ -37,6 +39,7 @@ func (d *Database) ReconcileErasures(ctx context.Context) error {
 	return log.RecordErasures(ctx, d.o.Log, slices.Collect(maps.Keys(unlisted)), time.Time{})
 }
 
+// eraseAgain repeats erasures in a relation, in an internal session of the bootstrap superuser.
 func (d *Database) eraseAgain(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure) error {
 	s := d.blankSession(max(rel.Database, catalog.DatabaseID))
 	s.identity.login, s.starting = access.BootstrapOID, true

@@ -14,9 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// expectNoEvents implements expect_no_events(stream, tags, position), an optimistic check: the transaction fails, at once or at its commit,
-// if another has appended an event with all the tags after that position. A NULL position, which is max(_position) of no events, is the
-// start of the log.
+// expectNoEvents implements the SQL function expect_no_events(stream, tags, position), which is an optimistic concurrency check. The transaction
+// fails, at once or at its commit, if another transaction has appended an event after that position that has all the tags. A NULL position
+// means the start of the log, because max(_position) is NULL when the caller has found no events.
 func (s *Session) expectNoEvents(args []row.Value) (row.Value, error) {
 	stream, tags, position := args[0], args[1], args[2]
 	isNotText := func(v row.Value) bool { return v.Kind() != row.KindText }

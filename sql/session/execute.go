@@ -25,7 +25,7 @@ import (
 // the catalog has changed. A frame, which has the state of one running statement, then dispatches on the kind of plan. A statement that
 // returns rows ends only when its result is read to the end or closed.
 
-// Execute runs a prepared statement: see sql.Session.
+// Execute implements sql.Session. It starts a prepared statement. A statement that returns rows runs until its result is read or closed.
 func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value) (sql.Result, error) {
 	pr, ok := p.(*prepared)
 	if !ok {
@@ -95,9 +95,10 @@ func (s *Session) changeCount() int {
 	return s.tx.Count() + len(s.tx.Records())
 }
 
-// runCurrent runs a statement with a plan of the catalog as it is now.
+// runCurrent runs a statement, and first plans it again if its plan is out of date.
 func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value) (_ *result, err error) {
-	// An Unbound plan is DDL that did not fit the catalog. runDefinition plans it again, after waiting for concurrent DDL.
+	// A plan.Unbound stands for DDL that could not be planned, but that concurrent DDL may make valid. runDefinition waits for that DDL, and then
+	// plans the statement.
 	if _, unbound := p.plan.(*plan.Unbound); !unbound {
 		if p, err = s.currentPlan(ctx, p); err != nil {
 			return nil, err
@@ -109,7 +110,7 @@ func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value)
 	return s.runPlan(ctx, p, args)
 }
 
-// currentPlan returns p, or a new plan of its statement if p was made for another catalog.
+// currentPlan returns p, or a new plan of its statement if the catalog, the role or the relevant settings have changed since p was planned.
 func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, error) {
 	if err := s.changer.Refresh(); err != nil || !p.isStale(s) {
 		return p, err
@@ -117,9 +118,11 @@ func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, erro
 	return s.replan(ctx, p)
 }
 
-// planToRun returns p, or its form with set-returning functions inlined, once the node has the writes that this plan must see.
+// planToRun returns the plan to execute: p, or its variant with set-returning functions inlined. With an external Kafka cluster as the log, it
+// also waits until this node has read the records that the plan must see (catchUp).
 func (s *Session) planToRun(ctx context.Context, p *prepared) (*prepared, error) {
-	if p.inlined != nil && s.routines.onPrepare == nil { // A live query learns what functions read from their own statements.
+	// A live query sets onPrepare to learn from each function's statements what the function reads. Inlining would hide those statements.
+	if p.inlined != nil && s.routines.onPrepare == nil {
 		p = p.inlined
 		if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
 			return nil, err
@@ -144,7 +147,7 @@ func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*
 	return s.newFrame().run(ctx, p, args)
 }
 
-// replan plans a statement again. Its result columns must stay what the client was told.
+// replan plans a statement again. It fails if the result columns have changed, because the client has been told the old ones.
 func (s *Session) replan(ctx context.Context, p *prepared) (*prepared, error) {
 	fresh, err := s.prepareWith(ctx, p.statement, p.params, p.variables)
 	if err == nil && !sameColumns(fresh.columns, p.columns) {
@@ -183,7 +186,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
-	// A function of an optional feature has tried to write on a follower.
+	// On a follower, ErrNotLeader means that an SQL function of an optional feature (package features) has tried to write to the log.
 	if e, ok := errors.AsType[*errs.Error](err); ok && s.db.o.Standby && errors.Is(err, log.ErrNotLeader) {
 		return s.db.needsLeader(codes.ReadOnlySQLTransaction, e.Message)
 	}
@@ -196,7 +199,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 		}
 	}
 	err = s.db.withRemedy(s.redactDetail(routine.ForClient(err)))
-	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // a commit that may have happened was not canceled
+	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // A commit whose outcome is unknown must not be reported as canceled.
 		if cause := context.Cause(ctx); cause != nil && errs.KindOf(cause) != errs.Internal {
 			return cause
 		}
@@ -205,7 +208,7 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 	return err
 }
 
-// execute runs a plan. DDL goes to the session's schemachange.Changer.
+// execute checks that the session may run a statement, and dispatches on the kind of its plan. Most DDL goes to schemachange.Changer.
 func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	if err := s.checkAllowed(p.plan); err != nil {
 		return nil, err
@@ -315,6 +318,7 @@ func (s *Session) discard(ctx context.Context, st *plan.Discard) error {
 	return nil
 }
 
+// create runs the CREATE statement of a relation. For CREATE TABLE AS it also inserts the rows of the query.
 func (s *frame) create(ctx context.Context, p *prepared, st *plan.CreateRelation, args []row.Value) (*result, error) {
 	rel, made, err := s.changer.CreateRelation(ctx, st)
 	if err == nil && made && rel.Kind == catalog.MaterializedView {

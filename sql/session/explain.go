@@ -18,7 +18,7 @@ func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args
 		}
 	}
 	asJSON, start := st.Options["format"] == "json", s.db.o.Clock.Now()
-	// option returns the value of a Boolean option, or unset if the statement does not name it.
+	// option returns the value of a Boolean option of EXPLAIN. Its second argument is the default.
 	option := func(name string, unset bool) bool { return st.Options[name] == "on" || st.Options[name] == "" && unset }
 	e, err := s.reads.Explain(inner.plan, args, route.ExplainOptions{Analyze: st.Analyze, Costs: option("costs", st.Analyze || asJSON),
 		Timing: option("timing", true), Summary: option("summary", st.Analyze)})

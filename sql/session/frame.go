@@ -10,21 +10,21 @@ import (
 	"github.com/miracledb/miracledb/sql/route"
 )
 
-// frame is the state of one running statement. A statement that runs inside another one, as a part of its WITH or CREATE SCHEMA,
-// or for one of its functions, has a frame of its own.
+// frame is the state of one running statement. A statement that runs inside another one has a frame of its own. Examples are a data-modifying
+// WITH, an element of CREATE SCHEMA, and a statement in the body of a function.
 type frame struct {
 	*Session
 	reads route.Frame
-	// nested is set for the query of a function.
+	// nested is set within a query that a built-in function runs (environment.Query).
 	nested bool
-	// hasModifyingCTE is set once a data-modifying WITH of the statement has run. changesBefore is the number of changes that the transaction had
-	// before that, so that constraints can be checked for the WITH and the main statement together.
+	// hasModifyingCTE is set once a data-modifying WITH of the statement has started. changesBefore is the number of row changes that the
+	// transaction had made until then, so that constraints can be checked for the WITH and the main statement together.
 	hasModifyingCTE bool
 	changesBefore   int
 	// inRestartLoop is set while runWithRestarts can restart the whole statement, so that a data-modifying WITH does not restart by itself.
 	inRestartLoop bool
-	// triggers runs the statement's triggers, and is nil if the catalog has no routines. moment is the fixed state of the database that its
-	// stable functions read, or nil.
+	// triggers runs the statement's triggers. It is nil if the catalog has neither user-defined functions nor triggers. moment is the snapshot
+	// that the statement's stable functions read, or nil.
 	triggers *triggerRunner
 	moment   *route.Moment
 }
@@ -35,7 +35,8 @@ func (s *Session) newFrame() *frame {
 	return f
 }
 
-// run executes a whole statement.
+// run executes a statement. If the statement has a data-modifying WITH, it then checks the constraints and fires the AFTER triggers for all of
+// the statement's writes together.
 func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	r, err := s.executeTopLevel(ctx, p, args)
 	if err == nil && s.hasModifyingCTE {
@@ -43,14 +44,16 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 			_ = r.Close()
 		}
 	}
-	// The client may learn of the newest rows of a table from this result or error, so its later reads of views must include them.
+	// A write works on the newest rows of its table, and its result or error may reveal them, as a duplicate key does. The session's later reads
+	// of materialized views must then include those rows.
 	if s.hasTriedWrites && (err != nil || revealsRows(p)) {
 		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}
 	return r, err
 }
 
-// revealsRows reports whether a statement is a write whose result may tell the client about the newest rows of its table.
+// revealsRows reports whether a statement is a write whose result may tell the client about the newest rows of its table. A plain INSERT is the
+// exception, unless it has ON CONFLICT or its target is a keyed stream, which numbers each event after the existing ones.
 func revealsRows(p *prepared) bool {
 	if st, inserts := p.plan.(*plan.Insert); inserts && !p.modifiesInWith {
 		return st.Conflict != nil || st.Table.Events != nil
@@ -59,7 +62,8 @@ func revealsRows(p *prepared) bool {
 	return writes || p.modifiesInWith
 }
 
-// Expression implements route.Statement.
+// Expression implements route.Statement. It returns the context for evaluating the statement's expressions. held is the snapshot that the
+// statement reads, or nil if it reads the newest rows of tables.
 func (s *frame) Expression(args []row.Value, held route.Version) *expr.Ctx {
 	ctx := s.expressionIn(args, &environment{s: s.Session, held: held, nested: s.nested, moment: s.moment})
 	if s.inRoutine() {
@@ -68,7 +72,7 @@ func (s *frame) Expression(args []row.Value, held route.Version) *expr.Ctx {
 	return ctx
 }
 
-// expression is Session.expression for the running statement.
+// expression returns the context for evaluating the statement's expressions outside a query, with args as the parameters.
 func (s *frame) expression(args []row.Value) *expr.Ctx { return s.Expression(args, nil) }
 
 // Modify implements route.Statement. It runs a data-modifying WITH, and returns the rows of its RETURNING.

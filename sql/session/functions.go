@@ -13,7 +13,9 @@ import (
 	"github.com/miracledb/miracledb/sql/admin"
 )
 
-// statementContext is the context of the running statement.
+// This file dispatches the built-in SQL functions that need the session or its Database, and implements those that signal other sessions.
+
+// statementContext returns the context of the running statement, or context.Background if none runs.
 func (s *Session) statementContext() context.Context {
 	s.running.Lock()
 	defer s.running.Unlock()
@@ -101,8 +103,8 @@ func (s *Session) callBuiltin(function string, args []row.Value) (v row.Value, o
 	return row.Null, false, nil
 }
 
-// maySignal fails unless the session's role may cancel or terminate the session pid. what, whose and done complete PostgreSQL's error
-// messages.
+// maySignal fails unless the session's role may cancel or terminate the session pid. The three strings are words for the error messages, such
+// as "cancel", "query" and "canceled".
 func (s *Session) maySignal(pid int64, what, whose, done string) error {
 	other := s.backend(pid)
 	if s.who().Super || other == nil {
@@ -124,8 +126,8 @@ func (s *Session) backend(pid int64) *Session {
 	return s.db.mu.sessions[int32(pid)]
 }
 
-// terminate implements pg_terminate_backend, which ends a session with its transaction and locks. The optional second argument is how many
-// milliseconds to wait for that.
+// terminate implements pg_terminate_backend, which ends a session with its transaction and locks. The function's optional second argument is how
+// many milliseconds to wait until the session has ended.
 func (s *Session) terminate(args []row.Value) (row.Value, error) {
 	reason := errs.SQL(codes.AdminShutdown, "terminating connection due to administrator command")
 	pid := args[0].Int()

@@ -16,7 +16,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// roleCache caches the committed roles. They are stored in the log's properties, and are built again when those change.
+// This file decides as which role a session acts: the role that has logged in, or one that it has assumed by SET SESSION AUTHORIZATION, SET
+// ROLE or a SECURITY DEFINER function. It also caches the committed roles for all sessions.
+
+// roleCache caches the committed roles in the form that privilege checks use. Roles are stored in the log's properties, its key-value metadata.
+// The cache is rebuilt when the stored roles change.
 type roleCache struct {
 	store  *access.Store
 	newest atomic.Pointer[cachedRoles]
@@ -25,7 +29,7 @@ type roleCache struct {
 type cachedRoles struct {
 	snapshot *access.Snapshot
 	roles    *auth.Roles
-	// digest changes whenever the privileges of any role may change. A password, a token or the right to log in does not affect it.
+	// digest returns a hash of the roles' names, memberships and the attributes that affect privileges. Passwords, tokens and LOGIN are not included.
 	digest func() [sha256.Size]byte
 }
 
@@ -58,8 +62,8 @@ func (d *Database) Guard() *auth.Guard {
 // identity caches the roles as which a session acts. Session.identify computes it again when the roles, the catalog or the settings change.
 type identity struct {
 	login uint32 // the role that authenticated
-	// assumed has the roles that the session has been allowed to become, by the names that they had at that time. The settings role and
-	// session_authorization are resolved through this map, so neither a rename nor a new role with an old name changes the session's role.
+	// assumed maps each role name that the session has been allowed to assume to the role's OID at that time. The values of SET ROLE and SET
+	// SESSION AUTHORIZATION are resolved through it, so neither a rename nor a new role with an old name changes the session's role.
 	assumed map[string]uint32
 
 	roles    *auth.Roles
@@ -70,7 +74,7 @@ type identity struct {
 	// path is search_path without quotes and with $user replaced. pathText is the same as one string, for comparisons and cache keys.
 	path     []string
 	pathText string
-	// rowSecurityOff is row_security = off.
+	// rowSecurityOff is set while the setting row_security is off.
 	rowSecurityOff bool
 }
 
@@ -120,6 +124,7 @@ func (s *Session) roles() *auth.Roles {
 // who returns the role as which the next statement runs.
 func (s *Session) who() *auth.Subject { return s.identify().current }
 
+// identify returns the session's roles and search path. It computes them again if the roles, the catalog or the settings have changed.
 func (s *Session) identify() *identity {
 	id := &s.identity
 	roles, snap, generation := s.roles(), s.snapshot(), s.settings.Generation()
@@ -135,7 +140,7 @@ func (s *Session) identify() *identity {
 		if w := roles.Subject(oid, database); w != nil {
 			return w
 		}
-		return auth.Nobody(roles) // the role was dropped: nothing is left that it may do
+		return auth.Nobody(roles) // The role has been dropped, so the session has no privileges left.
 	}
 	id.session = find(id.login, s.settings.Value("session_authorization"))
 	id.current = find(id.session.Role.OID, s.settings.Value("role"))
@@ -162,7 +167,8 @@ func namesRole(setting string) bool {
 	return key == "role" || key == "session_authorization"
 }
 
-// assumeRole checks a value of the setting role or session_authorization, and lets it take effect.
+// assumeRole checks that the session may become the role name, by SET ROLE or SET SESSION AUTHORIZATION as setting says. It then records the
+// role in identity.assumed. The caller changes the setting itself.
 func (s *Session) assumeRole(setting, name string) error {
 	id := s.identify()
 	if name == "none" && setting == "role" {

@@ -14,12 +14,13 @@ import (
 // maxInlinedSets bounds the function bodies that are inlined into one query, and so ends the inlining of a recursive function.
 const maxInlinedSets = 32
 
-// setInliner puts the bodies of set-returning SQL functions in the place of their calls in FROM, so that a query's conditions reach the
-// indexes of their tables. It works on the bound plan, and only for a session's own run of it: stored definitions and live queries keep the calls.
+// setInliner replaces the calls of set-returning SQL functions in FROM by the functions' bodies, so that a query's conditions can use the
+// indexes of the tables in those bodies. It rewrites the bound plan, and the result is used only when a session runs the query directly. Stored
+// definitions, such as views, and live queries keep the calls.
 type setInliner struct {
 	// o has the options with which the query was bound. A body is bound with the same role and search path, as it would be in a call.
 	o bind.Options
-	// tried counts the bodies that were bound, and inlined those that have replaced a call.
+	// tried is the number of function bodies that have been bound, and inlined is the number of calls that have been replaced.
 	tried, inlined int
 }
 
@@ -45,7 +46,7 @@ func inlineSets(st plan.Statement, o bind.Options) plan.Statement {
 	return &query
 }
 
-// isPureQuery reports whether a statement neither writes nor locks nor calls a volatile function.
+// isPureQuery reports whether a statement is a SELECT that neither writes, nor locks rows, nor calls a volatile function.
 func isPureQuery(st plan.Statement) bool {
 	query, pure := st.(*plan.Select)
 	if !pure || plan.Modifies(query.Query) {
@@ -59,7 +60,7 @@ func isPureQuery(st plan.Statement) bool {
 
 func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
 	return plan.Rewrite(query, func(n plan.Node) plan.Node {
-		// The binder puts a projection of all fields above a function that returns records.
+		// For a function that returns records, the binder adds a Project node that expands the fields. That node is replaced together with the call.
 		source := n
 		fields, isProjection := n.(*plan.Project)
 		if isProjection {
@@ -82,13 +83,15 @@ func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
 	})
 }
 
-// needsNoConversion reports whether a value needs no conversion. A record may stand for a whole result rather than for one field.
+// needsNoConversion reports whether a column of type have can serve unchanged as a function's result column of type want. A type with records
+// never can, because a record may stand for the whole result row instead of one column.
 func needsNoConversion(have, want row.Type) bool {
 	fitsTypmod := want.Mod == 0 || have.Mod == want.Mod
 	return !want.HoldsRecords() && have.OID == want.OID && fitsTypmod
 }
 
-// body returns the query of a function with the arguments in it, or nil. An error is left for the call to report.
+// body returns the plan of a function's query, with args in place of its parameters. It returns nil if the function cannot be inlined. That
+// includes any error in the body, which the ordinary call then reports.
 func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	program, err := routine.Program(fn.Def)
 	if err != nil || len(program.SQL) != 1 || !isTransparent(fn) {
@@ -100,7 +103,8 @@ func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	in.tried++
 	o := in.o
 	o.Variables, o.ParamTypes = fn.Variables(program, program.SQL[0]), nil
-	// A routine among the calls keeps the outer query's conditions from being pushed into the body's security_barrier views.
+	// Listing the function among the calls tells the binder that user code is involved. The binder then keeps the outer query's conditions from
+	// being pushed into the security_barrier views that the body reads.
 	o.Calls = &bind.Calls{Routines: []*catalog.Routine{fn.Def}}
 	st, _, err := bind.Analyze(program.SQL[0].Statement, o)
 	if err != nil || !isPureQuery(st) {
@@ -122,7 +126,8 @@ func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	})
 }
 
-// isTransparent reports whether a call does nothing but run the function's SQL.
+// isTransparent reports whether a call of fn is equivalent to its SQL body. It is not if the call also changes the role or a setting, skips
+// NULL arguments (STRICT), checks a domain, or runs without the session (Seals). Parameters and results must not be records of unknown fields.
 func isTransparent(fn *routine.Function) bool {
 	r := fn.Def
 	changesSession := r.SecurityDefiner || len(r.Settings) > 0
@@ -133,7 +138,7 @@ func isTransparent(fn *routine.Function) bool {
 	return !isCheckedOrOpen(fn.Result) && !slices.ContainsFunc(fn.Params, isCheckedOrOpen)
 }
 
-// readsRows reports whether an argument has a column or a subquery.
+// readsRows reports whether an argument of a function refers to a column or contains a subquery.
 func readsRows(arg expr.Expr) (reads bool) {
 	expr.Walk(arg, func(e expr.Expr) bool {
 		switch e.(type) {

@@ -8,7 +8,8 @@ import (
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 )
 
-// logProgress answers PostgreSQL's functions for the progress of a primary and a standby. An LSN is the sequence of a Position.
+// logProgress implements PostgreSQL's functions that report replication progress, such as pg_current_wal_lsn and pg_last_wal_replay_lsn. The
+// sequence number of a Position serves as the LSN. As in PostgreSQL, the functions for a standby return NULL on the leader.
 func (d *Database) logProgress(function string) (row.Value, error) {
 	switch current := function == "pg_current_wal_lsn"; {
 	case current && d.o.Standby:

@@ -23,6 +23,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file plans the live queries that need no state. A live query is a SELECT whose changes a client subscribes to. Database.Live compiles it
+// into a list of filters and projections, which Live.Row applies to each changed row. A query that needs more fails with ErrNeedsState, and
+// the caller then uses Database.Standing (standing.go). livegrant.go checks the subscriber's privileges again while the subscription lasts, and
+// livefollower.go handles the subscribers that want a result for each event.
+
 // Live is a query to which a client subscribes, and which only filters and projects the rows of one relation. Each changed row can then be
 // turned into a change of the result by itself, without state. Other queries, such as joins, need state (Standing). A Live may be used by
 // one goroutine at a time.
@@ -31,22 +36,23 @@ type Live struct {
 	columns  []sql.Column
 	ctx      *expr.Ctx
 	steps    []liveStep // applied in order to a row of the relation
-	// eventQuery replaces steps if the row executor must run the query for each new event (livefollower.go). computedView is the materialized
-	// view whose query is then run in place of reading its rows, or nil.
+	// eventQuery is set instead of steps if the row executor must run the query for each new event of a stream (livefollower.go). If the query
+	// names a materialized view over that stream, the view's own query is run for each event too. computedView is that view, or nil.
 	eventQuery   *route.Route
 	computedView *catalog.Relation
-	// named are the relations whose definitions the query depends on. Their names were resolved with the search path in path.
+	// named are the relations and views that the query refers to. path is the search path with which their names were resolved.
 	named []*catalog.Relation
 	path  []string
-	// computed are the types of the query's expressions.
+	// computed are the types of the query's expressions other than plain column references. Check compares them with those of a new plan.
 	computed []row.Type
-	key      []int // the result's columns that show the relation's key, or nil
-	// eventKey is NULL unless the query selects the events of one key.
+	key      []int // the indexes of the result columns that hold the relation's key, or nil
+	// eventKey is the stream key to which the query restricts a keyed stream, as in WHERE key = 'a'. It is NULL without such a restriction.
 	eventKey row.Value
-	// sorted computes the result's columns and then the keys of order. It is nil without ORDER BY.
+	// sorted is a second compiled form of the query, whose rows have the ORDER BY keys after the result columns. order describes those keys. Both
+	// are nil without ORDER BY.
 	sorted *Live
 	order  []plan.SortKey
-	owner  string    // identifies the role if the result depends on it, and is "" otherwise
+	owner  string    // identifies the subscriber's role if the result depends on it, and is "" otherwise
 	grant  liveGrant // lets Check repeat the check of privileges
 }
 
@@ -64,16 +70,18 @@ func (l *Live) Relation() *catalog.Relation { return l.relation }
 // Columns returns the columns of the result.
 func (l *Live) Columns() []sql.Column { return l.columns }
 
-// Named returns the relation, the plain views through which the query reads it, and the search path along which their names were found.
+// Named returns the relation that the query reads, together with the plain views through which it reads it. path is the search path with which
+// their names were resolved.
 func (l *Live) Named() (relations []*catalog.Relation, path []string) { return l.named, l.path }
 
 // Computed returns the types of the values that the query computes.
 func (l *Live) Computed() []row.Type { return l.computed }
 
-// Key returns the result's columns that show the relation's key; nil when some part of the key is not shown.
+// Key returns the indexes of the result columns that hold the relation's primary key. It returns nil if the result lacks a key column.
 func (l *Live) Key() []int { return l.key }
 
-// EventKey returns the only key of a keyed stream whose events can be in the result, or NULL if there may be several keys.
+// EventKey returns the stream key to which the query restricts a keyed stream, a stream whose events are numbered per key. It returns NULL if
+// the result may have events of several keys.
 func (l *Live) EventKey() row.Value { return l.eventKey }
 
 // Row computes the result's row for a row of the relation. ok is false if the query filters the row out.
@@ -96,7 +104,8 @@ func (l *Live) Row(r row.Row) (_ row.Row, ok bool, err error) {
 	return r, true, nil
 }
 
-// Sort returns the sort key, as a text, of the result's row for the relation's row r. It returns "" if the query has no ORDER BY.
+// Sort returns the ORDER BY key of the result row that the relation's row r produces, encoded as text. It returns "" if the query has no ORDER
+// BY, or filters r out.
 func (l *Live) Sort(r row.Row) (string, error) {
 	if l.sorted == nil {
 		return "", nil
@@ -108,7 +117,7 @@ func (l *Live) Sort(r row.Row) (string, error) {
 	return parametric.SortText(l.order, values[len(l.columns):]), nil
 }
 
-// compileOrder prepares Sort for a query with ORDER BY.
+// compileOrder compiles the ORDER BY keys of a query, which Sort evaluates.
 func (l *Live) compileOrder(query plan.Node, withPolicies bool) error {
 	query, l.order = parametric.WithSortKeys(query)
 	l.sorted = &Live{ctx: l.ctx}
@@ -117,15 +126,15 @@ func (l *Live) compileOrder(query plan.Node, withPolicies bool) error {
 	return err
 }
 
-// Live checks and plans a query for a user, who must be allowed to run it.
-// Errors: those of a query, and ErrNeedsState.
+// Live plans a query for a subscriber, and checks that the user may run it. It fails as the query would, and with ErrNeedsState if the query
+// does more than filter and project one relation.
 func (d *Database) Live(ctx context.Context, user, text string) (*Live, error) {
 	return d.LiveWith(ctx, StandingRequest{User: user, Text: text})
 }
 
-// LiveWith is Live for a request that may have claims and parameters. r.Params is nil if there are no parameters. A query with parameters is
-// accepted only over the events of a keyed stream, whose subscribers must be able to begin at any position. Other such queries get
-// ErrNeedsState, because they are cheaper in a shared circuit.
+// LiveWith is like Live, but the request may also have JWT claims and parameters. r.Params is nil if there are no parameters. A query with
+// parameters is accepted only over the events of a keyed stream, whose subscribers must be able to begin at any position. Any other query with
+// parameters gets ErrNeedsState, because one circuit that its subscribers share is cheaper.
 func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, error) {
 	if r.Params != nil {
 		return d.live(ctx, r, d.openUnlisted)
@@ -135,8 +144,8 @@ func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, erro
 
 func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.newUnlistedSession(o) }
 
-// live plans a request in a session that open starts and that ends before live returns. It also records the query's meaning: a text that
-// Live.Check compares with that of a new plan, to notice that definitions or policies have changed the query.
+// live plans a request in a temporary session, which it starts by calling the argument open. It also records a description of all that the plan
+// depends on (liveGrant.meaning). Live.Check compares that with the description of a new plan, to notice that DDL has changed the query.
 func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Options) (sql.Session, error)) (_ *Live, err error) {
 	roles, snap := d.roleCache.current(), d.o.Catalog.Current()
 	opened, err := open(r.sessionOptions())
@@ -177,7 +186,8 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	}
 	l.key, l.computed = l.shownKey(), computedTypes(p.plan.Input())
 	l.grant.meaning = l.meaningIn(s) + describeShapes(l.computed)
-	if binding != "" { // a changed policy may read other claims, so only subscribers with equal claims share their checks
+	// Subscribers with an equal meaning share one Check. A changed policy may read other JWT claims than before, so the claims must be equal too.
+	if binding != "" {
 		l.grant.meaning += binding + string(fingerprint[:]) + r.Claims
 	}
 	if binding != "" || l.dependsOnRole(p.plan.Input()) {
@@ -186,9 +196,11 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	return l, nil
 }
 
-// bindLive returns the plan of a query, with the subscriber's arguments as constants. binding describes the arguments and the row security
-// policies, and is "" if the query has neither. The tokens with which a subscriber resumes depend on it (Live.Owner), so it must stay the
-// same across releases. fingerprint is a digest of the plan, with which Live.Check notices that the query has changed.
+// bindLive returns the plan of a subscriber's query, with the subscriber's arguments as constants.
+//
+// binding is a text that describes the arguments and the row security policies, and is "" if the query has neither. Resume tokens depend on
+// that text through Live.Owner, so its format must stay the same across releases. fingerprint is a digest of the plan, with which Live.Check
+// notices that the query has changed.
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, fingerprint [sha256.Size]byte, err error) {
 	query = p.plan.Input()
 	var params []row.Value
@@ -213,7 +225,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 		if err != nil {
 			return err
 		}
-		if callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // Check would not notice a change of its body
+		if callsRoutine(q.Plan, func(*expr.Routine) bool { return true }) { // Live.Check would not notice a change of the routine's body.
 			return ErrNeedsState
 		}
 		if len(arguments) > 0 || plan.HasSecured(query) || len(p.calls.Routines) > 0 {
@@ -226,9 +238,9 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	return query, binding, fingerprint, s.clientError(ctx, err)
 }
 
-// prepareLive prepares a text that must be one query.
+// prepareLive parses and plans the text of a live query, which must be a single SELECT.
 func (s *Session) prepareLive(ctx context.Context, text string) (*prepared, error) {
-	list, err := parse.Parse(text) // Session.Parse may turn literals into parameters
+	list, err := parse.Parse(text) // Session.Parse is avoided, because it may turn literals into parameters.
 	if err != nil {
 		return nil, err
 	}
@@ -246,10 +258,12 @@ func (s *Session) prepareLive(ctx context.Context, text string) (*prepared, erro
 	return p, nil
 }
 
-// Owner identifies the role if the same request can give another role other rows, and is "" otherwise.
+// Owner returns a text that identifies the subscriber's role and arguments if the same query can give another subscriber other rows. It returns
+// "" if all subscribers get the same rows.
 func (l *Live) Owner() string { return l.owner }
 
-// dependsOnRole reports whether a query reads the role's name, or something that the role's own search path or time zone decides.
+// dependsOnRole reports whether a query's result may differ between roles. That is so if it reads session state such as current_user, or
+// depends on the search path or the time zone, for which each role may have its own default.
 func (l *Live) dependsOnRole(query plan.Node) bool {
 	if plan.SessionNeed(query) != "" {
 		return true
@@ -260,11 +274,11 @@ func (l *Live) dependsOnRole(query plan.Node) bool {
 	return slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
 }
 
-// compile appends the steps of a plan from its top down to its scan, so the caller must reverse them. It fails with ErrNeedsState for any
-// other node than a filter, a projection or a sort. withPolicies allows row security. The caller must then include the policies in
-// Live.Meaning, so that Check notices when they change.
+// compile appends the filters and projections of a plan to l.steps, from the top of the plan down to its scan, so the caller must reverse them.
+// It fails with ErrNeedsState for any node above the scan but a filter, a projection or a sort. Row security policies are accepted only if
+// withPolicies is set. The caller must then include the policies in Live.Meaning, so that Check notices when they change.
 func (l *Live) compile(n plan.Node, withPolicies bool) error {
-	var conds []expr.Expr // those on the rows of n
+	var conds []expr.Expr // the conditions since the last projection, which refer to the columns of n
 	for {
 		switch at := n.(type) {
 		case *plan.Scan:
@@ -337,10 +351,12 @@ func (l *Live) shownKey() []int {
 	return key
 }
 
-// ErrNeedsState refuses a query whose rows do not each follow from one stored row. Database.Standing plans such a query.
+// ErrNeedsState is the error of Database.Live for a query whose result rows cannot each be computed from one stored row, such as a join or an
+// aggregate. Database.Standing plans such a query.
 var ErrNeedsState = errs.SQL(codes.FeatureNotSupported, "the query cannot be followed row by row")
 
-// stableBySettings lists functions that PostgreSQL marks stable because they depend on settings. Their results do not change during a live query.
+// stableBySettings lists the functions that PostgreSQL marks STABLE only because they depend on the session's settings or role. Those are fixed
+// for a live query, so checkRowOnly accepts these functions like immutable ones.
 var stableBySettings = map[string]bool{"date_trunc": true, "date_part": true, "extract": true, "to_char": true, "to_timestamp": true, "to_date": true, "timezone": true,
 	"concat": true, "concat_ws": true, "format": true, "array_to_string": true, "to_json": true, "to_jsonb": true, "row_to_json": true, "json_build_object": true,
 	"jsonb_build_object": true, "json_build_array": true, "jsonb_build_array": true, "current_user": true, "session_user": true}

@@ -22,12 +22,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A follower of events is a subscriber that gets the result of a query for each new event of a stream, and keeps no rows. Nothing has to be
-// retracted when a table changes. Its query may therefore read tables and call functions without a circuit, as long as it changes and locks
-// nothing: it runs once for each event, in the version from which the event is read. A query of only filters and projections is compiled
-// into steps instead, which need no session.
+// This file serves event followers. An event follower is a subscriber that gets the result of a query for each new event of a stream, and keeps
+// no rows, so nothing has to be retracted when a table changes. Its query may therefore read tables and call functions without a circuit, as
+// long as it changes and locks nothing.
+//
+// The query runs once for each event, in the same version (a snapshot of all relations at one Position) from which the event is read. A query
+// of only filters and projections is compiled into Live.steps instead, which need no session.
 
-// eventQueryTimeout is the timeout of the query for one event, which keeps a version open while it runs.
+// eventQueryTimeout bounds the run of a subscriber's query for one event, because the query keeps a snapshot of the database open.
 const eventQueryTimeout = 30 * time.Second
 
 // planFollower completes a Live for a subscriber that gets the query's result for each new event.
@@ -36,7 +38,7 @@ func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error 
 	if err != nil {
 		return err
 	}
-	// The subscription ends when planning the same text again gives another meaning, as after a change of a policy.
+	// Live.Check plans the query again, and ends the subscription if this description then differs, as it does after a change of a policy.
 	l.grant.meaning = fmt.Sprintf("%s%x %q", l.meaningIn(s), (&parametric.Query{Plan: f.Whole}).Fingerprint(), l.grant.request.Claims)
 	if !l.tryCompileSteps(f.Whole) {
 		if err := l.prepareEventQuery(ctx, s, p.catalog, f.OfEvent); err != nil {
@@ -47,18 +49,20 @@ func (l *Live) planFollower(ctx context.Context, s *Session, p *prepared) error 
 	return nil
 }
 
-// tryCompileSteps compiles a query over all events into l.steps, and reports whether it has only filters and projections that call no routine.
+// tryCompileSteps compiles a query into l.steps, so that it can be evaluated without a session. It reports false unless the query consists of
+// filters and projections that call no user-defined function.
 func (l *Live) tryCompileSteps(query plan.Node) bool {
 	if callsRoutine(query, func(*expr.Routine) bool { return true }) {
 		return false
 	}
 	const withPolicies = true
 	err := l.compile(optimize.Optimize(query), withPolicies)
-	slices.Reverse(l.steps) // They were found from the top of the plan down, and run from the scan up.
+	slices.Reverse(l.steps) // compile lists the steps from the top of the plan down, but they must run from the scan up.
 	return err == nil
 }
 
-// bindFollower checks that a query can be computed for each event by itself, and returns its plans.
+// bindFollower checks that a query can be computed for each event of a stream separately. It returns one plan that reads all events, and one
+// that reads a single event.
 func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingRequest) (_ *parametric.Following, err error) {
 	query := p.plan.Input()
 	if err := checkReadOnlyQuery(query); err != nil {
@@ -79,8 +83,9 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 	return parametric.Follow(q.With(arguments).Plan, func(view *catalog.Relation) plan.Node { return s.perEventDefinition(p.catalog, view) })
 }
 
-// perEventDefinition implements parametric.Definitions. It returns the query of a materialized view if running it for each event in this
-// session gives exactly the view's rows, and otherwise nil.
+// perEventDefinition implements parametric.Definitions. It returns the defining query of a materialized view, so that a subscriber can compute
+// the view's rows from each event. It returns nil if that could give other rows than the view has, for example because the view depends on
+// earlier events, or because this session has another time zone or DateStyle.
 func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
 	dependsOnHistory := view.Temporal || view.KeepsRows || view.Final || view.Expires()
 	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
@@ -92,7 +97,7 @@ func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relat
 		return nil
 	}
 	plan.EachNode(query, func(n plan.Node) {
-		if plan.HasSubquery(n) { // A later row of the subquery may admit an earlier event.
+		if plan.HasSubquery(n) { // A later change in the subquery's table may add a view row for an earlier event.
 			query = nil
 		}
 	})
@@ -118,14 +123,15 @@ func mayReadStyles(query plan.Node) bool {
 	return reads
 }
 
-// prepareEventQuery makes the row executor compute the rows of each event. It adds the roles and definitions that the plan relies on to
-// the grant's meaning, so that a change of them ends the subscription.
+// prepareEventQuery prepares a query that the row executor runs for each event. It adds the roles and the definitions that the plan relies on
+// to l.grant.meaning, so that Live.Check ends the subscription when one of them changes.
 func (l *Live) prepareEventQuery(ctx context.Context, s *Session, snap *catalog.Snapshot, query plan.Node) (err error) {
 	var reads Reads
 	if err := reads.add(query, snap); err != nil {
 		return err
 	}
-	meaning := fmt.Appendf(nil, "%x", s.db.roleCache.load().digest()) // A function must not see new roles together with earlier rows.
+	// Snapshots of the data do not include the roles. A change of roles ends the subscription, so that no function sees new roles with older rows.
+	meaning := fmt.Appendf(nil, "%x", s.db.roleCache.load().digest())
 	for _, rel := range reads.Relations {
 		meaning = fmt.Appendln(meaning, rel.ID, snap.Version(rel.ID))
 	}
@@ -135,13 +141,15 @@ func (l *Live) prepareEventQuery(ctx context.Context, s *Session, snap *catalog.
 	return err
 }
 
-// ReadsState reports whether the rows of an event may depend on the version in which they are computed.
+// ReadsState reports whether the query runs in the row executor for each event, and so may read other relations. Its result for an event then
+// depends on the snapshot that is passed to Evaluate.
 func (l *Live) ReadsState() bool { return l.eventQuery != nil }
 
-// RowsOf passes the result's rows for one row of the relation to yield.
+// RowsOf computes a live query's result rows for one row r of the relation that it follows, and passes each to yield.
 type RowsOf = func(r row.Row, yield func(row.Row) error) error
 
-// Evaluate calls read with a function that computes the result's rows in the version held. That function is valid only during the call.
+// Evaluate calls read with a function that computes the query's result for one event. The query reads other relations from the snapshot held.
+// That function is valid only until read returns.
 func (l *Live) Evaluate(ctx context.Context, held route.Version, read func(RowsOf) error) error {
 	e := &evaluation{Live: l, held: held}
 	err := read(func(r row.Row, yield func(row.Row) error) error { return l.redactError(e.rowsOf(ctx, r, yield)) })
@@ -151,7 +159,7 @@ func (l *Live) Evaluate(ctx context.Context, held route.Version, read func(RowsO
 	return err
 }
 
-// evaluation is one call of Evaluate. It opens its session at the first event, because most versions have none.
+// evaluation is the state of one call of Evaluate. It opens a session only when an event needs one, because most calls have no events.
 type evaluation struct {
 	*Live
 	held    route.Version
@@ -173,7 +181,8 @@ func (e *evaluation) rowsOf(ctx context.Context, r row.Row, yield func(row.Row) 
 	return err
 }
 
-// maxEventRows bounds the rows of one event. They are gathered first, so that a slow client does not count against the statement's timeout.
+// maxEventRows bounds the size of a query's result for one event. That result is collected in memory before it is sent, so that a slow client
+// does not count against the statement's timeout.
 const maxEventRows = 32 * limit.MiB
 
 func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err error) {
@@ -201,7 +210,8 @@ func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err
 	return all, s.clientError(ctx, err)
 }
 
-// redactError replaces an error that may quote the input of a materialized view, unless the user may read that input.
+// redactError hides the text of an error from a subscriber to a materialized view whose rows are computed for each event. The error may quote a
+// row of the view's input stream, so only a user who may read that stream gets it.
 func (l *Live) redactError(err error) error {
 	if err == nil || l.computedView == nil {
 		return err

@@ -19,12 +19,15 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
+// A subscription lasts long, and privileges and definitions may change meanwhile. This file notices that for a Live: Check plans the query
+// again as the subscriber, and compares a description of the new plan (its meaning) with that of the original plan.
+
 // liveGrant remembers how the query of a Live was authorized, so that Check can repeat the check when roles or definitions change.
 type liveGrant struct {
 	db      *Database
 	request StandingRequest
-	login   uint32 // a new role of the same name is another user
-	role    uint32 // under which the query was planned
+	login   uint32 // the OID of the role that logged in; a new role with the same name is another user
+	role    uint32 // the OID of the role as which the query was planned
 	meaning string // describes what the plan depends on; the subscription ends if a new plan has another meaning
 
 	// mu has the roles and the catalog under which the query was last planned.
@@ -35,10 +38,11 @@ type liveGrant struct {
 	}
 }
 
-// Meaning returns a text by which Check notices that a subscribed query has changed its meaning. It is equal for two plans of one text that
-// are for the same role, read the same relations, and compute with the same settings, type modifiers and field names.
+// Meaning returns a description of what the query's plan depends on. Two plans of one query text have the same description if they are for the
+// same role, read the same relations, and compute with the same settings, type modifiers and field names. Check compares these descriptions.
 func (l *Live) Meaning() string { return l.grant.meaning }
 
+// meaningIn returns the part of Meaning that describes the session's role and settings, and the relations that the query's names refer to.
 func (l *Live) meaningIn(s *Session) string {
 	parts := []any{s.identity.login, s.who().Role.Name, s.settings.Value("TimeZone"), s.settings.Value("DateStyle"), s.settings.Value("IntervalStyle")}
 	for _, r := range l.named {
@@ -57,8 +61,9 @@ func computedTypes(query plan.Node) (types []row.Type) {
 	return types
 }
 
-// describeShapes returns the type modifiers and field names of computed values, for Meaning. ALTER TABLE can change both: a cast to
-// varchar(3) is left out of a plan until its column becomes wider, and a cast to a table's row type has the names of its columns.
+// describeShapes returns a text with the type modifiers and field names of the given types, as a part of Live.Meaning. ALTER TABLE can change
+// both in a query's plan. A redundant cast to varchar(3) is left out of the plan until its column becomes wider, and a cast to a table's row
+// type has the names of the table's columns.
 func describeShapes(types []row.Type) string {
 	var text []byte
 	for _, t := range types {
@@ -73,7 +78,7 @@ func describeShapes(types []row.Type) string {
 	return string(text)
 }
 
-// sameUserType reports whether two types are the same enum or composite type, or are neither.
+// sameUserType reports whether two types are the same enum or composite type. It also returns true if neither is such a type.
 func sameUserType(a, b row.Type) bool {
 	return a.EnumOID() == b.EnumOID() && a.Composite() == b.Composite()
 }
@@ -91,9 +96,9 @@ func (d *Database) readsAll(role uint32) version.ReadsAll {
 	}
 }
 
-// Check fails if the user could not subscribe to the query now, and with NotFound if the query would now read other relations or run with
-// another role or other settings. It plans the query again after each change of the roles or the catalog, so subscriptions need no
-// privilege rules of their own. It is safe for concurrent use.
+// Check verifies that a subscription may continue. It fails if the user could not subscribe to the query now, and with errs.NotFound if the
+// query would now read other relations or run with another role or other settings. It plans the query again after each change of the roles or
+// the catalog, so subscriptions need no privilege rules of their own. It is safe for concurrent use.
 func (l *Live) Check(ctx context.Context) error {
 	g := &l.grant
 	g.mu.Lock()
@@ -102,9 +107,9 @@ func (l *Live) Check(ctx context.Context) error {
 	if roles == g.mu.roles && snap == g.mu.catalog {
 		return nil
 	}
-	// A server or a role that is at its connection limit keeps its subscriptions.
+	// The session does not count against the connection limits, so that reaching a limit ends no existing subscription.
 	now, err := g.db.live(ctx, g.request, g.db.openUnlisted)
-	if errors.Is(err, ErrNeedsState) { // policies now apply, for example
+	if errors.Is(err, ErrNeedsState) { // The query has stopped being a plain filter, for example because row security applies now.
 		return ErrRedefined
 	} else if err != nil {
 		return err

@@ -31,14 +31,14 @@ type Circuits interface {
 	admin.Circuits
 	route.Circuits
 	schemachange.Circuits
-	// Follows reports whether another node writes the log.
+	// Follows reports whether this node is a follower, which only reads the log that another node writes.
 	Follows() bool
-	// Status tells what each view is doing.
+	// Status returns the state of each materialized view.
 	Status() []version.Status
-	// Lag returns the age of the oldest change that a view lacks.
+	// Lag returns the age of the oldest change that a view has not processed yet.
 	Lag(view delta.RelationID) time.Duration
-	// Backfill computes a view of the catalog snap before its definition is committed, and reuses state of the view old where it can. The
-	// caller calls release after the commit, and also after an error.
+	// Backfill computes the rows of the new view rel before its definition is committed. snap is the transaction's catalog. old is the view that
+	// rel replaces, whose operator state is reused where possible. The caller calls release after the commit, and also after an error.
 	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
 }
 
@@ -52,14 +52,17 @@ func (b backfills) release() {
 	}
 }
 
-// backfill computes the materialized views that a transaction is about to commit, while all other views keep following. It leaves out
-// a view whose inputs the same transaction defines: the runner computes that one when it applies the commit.
+// backfill computes the materialized views that a transaction is about to commit, while the existing views continue to be maintained. defined
+// are the transaction's catalog records. It skips a view whose inputs the same transaction defines. server/runner computes a skipped view when
+// it applies the commit.
 func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (started backfills, err error) {
 	if s.tx != nil && len(s.tx.Erasures()) > 0 {
-		return nil, nil // a backfill would read the erased rows
+		return nil, nil // The transaction erases keys, and a backfill before the commit would still read their rows.
 	}
 	if s.changer.ChangesAdmission(defined) {
-		return nil, nil // A new label cannot be used before the commit, and a view's failing rows must not refuse the change of a type.
+		// The transaction changes which values a type allows, as ALTER TYPE ... ADD VALUE does. A new value cannot be used before the commit, and
+		// rows on which a view fails must not make the change of the type fail.
+		return nil, nil
 	}
 	for _, r := range defined {
 		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
@@ -83,7 +86,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		old := findPredecessor(committed, rel)
 		watched, done := s.beginActivity(ctx, s.activity().Query)
 		toFill, err := []*catalog.Relation{rel}, error(nil)
-		if rel.Staged() { // each shard computes partial results, which are merged later
+		if rel.Staged() { // The view merges partial results of the shards. Only those partial results are computed here.
 			toFill = snap.PartsOf(rel)
 		}
 		for i := 0; i < len(toFill) && err == nil; i++ {
@@ -93,7 +96,8 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 				return err
 			})
 		}
-		// The backfill does not see the transaction's own rows, which may correct the rows that the query fails on.
+		// If the transaction has changed an input of the view, an error of the backfill is ignored. The backfill does not see those uncommitted
+		// changes, which may correct the rows on which the view's query fails.
 		if watched.Err() == nil && slices.ContainsFunc(rel.DependsOn, s.tx.Changed) {
 			err = nil
 		}
@@ -106,8 +110,8 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 	return started, nil
 }
 
-// findPredecessor returns the committed view whose place a new definition takes, or else rel itself. It searches by id first, because the
-// transaction may have renamed views. The search by name finds a view that was dropped and created again.
+// findPredecessor returns the committed view that the new definition rel replaces, or rel itself if there is none. It searches by id first,
+// because the transaction may have renamed views. The search by name finds a view that was dropped and created again.
 func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
 	for _, id := range []delta.RelationID{rel.ID, rel.Replaces} {
 		if old, ok := committed.ByID(id); ok {
@@ -120,7 +124,7 @@ func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalo
 	return rel
 }
 
-// stageIndexes writes the entries of the indexes that a transaction is about to commit. The client may cancel that.
+// stageIndexes builds the new indexes of a transaction before its commit. It registers a running statement, so that the client can cancel it.
 func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (schemachange.StagedIndexes, error) {
 	watched, done := s.beginActivity(ctx, s.activity().Query)
 	defer done()
@@ -128,8 +132,8 @@ func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (
 	return indexes, s.clientError(watched, err)
 }
 
-// onlyGrantsOrComments reports whether an uncommitted record changes the privileges or the comment of a relation, and nothing else. Its
-// commit need not wait for the views.
+// onlyGrantsOrComments reports whether an uncommitted catalog record changes the privileges or the comment of a relation, and nothing else. A
+// commit need not wait for a materialized view because of such a record.
 func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
 	old, ok := s.db.o.Catalog.Current().ByID(r.ID)
 	if !ok || r.Relation == nil {
@@ -141,17 +145,18 @@ func (s *Session) onlyGrantsOrComments(r *catalog.Record) bool {
 	return r.Relation.DiffersOnlyInAccess(old)
 }
 
-// LiveViews implements pgcatalog.LiveViews.
+// LiveViews implements pgcatalog.LiveViews. It returns the state, the lag and the number of failing rows of each materialized view.
 func (e *environment) LiveViews() (list []version.Status) {
 	o := &e.s.db.o
 	list = o.Circuits.Status()
-	// A view lags at least as far as the newest version does, even if it has no work of its own.
+	// Views are fed from the newest published snapshot of the database. If that snapshot is behind the log, every view lags at least as far, even
+	// one that has no work of its own.
 	waiting := time.Duration(0)
 	if newest, ok := o.Versions.Newest(); ok {
 		if appended, ok := log.TimeAfter(o.Log, newest.Value.At); ok {
 			waiting = max(0, o.Clock.Now().Sub(appended))
 		}
-		_ = newest.Release() // it only closes snapshots
+		_ = newest.Release() // Release only closes read-only snapshots, so its error does not matter.
 	}
 	for i := range list {
 		v := &list[i]
@@ -169,10 +174,12 @@ func (e *environment) LiveViews() (list []version.Status) {
 	return list
 }
 
-// maxFaultsLag is the lag from which a view's faults are listed as of its last step. The list covers all views, so a slow one must not delay it.
+// maxFaultsLag bounds the wait of ViewFaults for a view to catch up, including the lag that the view already has. After that, the failing rows
+// are listed as the view last stored them. The system catalog lists all views, so one slow view must not delay it.
 const maxFaultsLag = 2 * time.Second
 
-// ViewFaults implements pgcatalog.LiveViews. It waits until the view has every commit, unless the view is too far behind.
+// ViewFaults implements pgcatalog.LiveViews. It returns the first rows on which a view's query fails, and the argument most limits their number.
+// It first waits until the view has processed every commit, unless the view is too far behind.
 func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
 	o := &e.s.db.o
 	ctx, cancel := context.WithTimeout(e.s.statementContext(), maxFaultsLag-o.Circuits.Lag(view.ID))
@@ -185,16 +192,17 @@ func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fau
 		return nil // The view has no rows yet, or the server is stopping.
 	}
 	defer func() { _ = held.Release() }()
-	list, _ := version.Faults(held.Value.View(view.ID).Rows(), view.ID, most) // reading the view reports damage
+	list, _ := version.Faults(held.Value.View(view.ID).Rows(), view.ID, most) // A query of the view reports any error in its stored data.
 	return e.withShardFaults(view, list, most)
 }
 
-// ReadsAll implements route.Session.
+// ReadsAll implements route.Session. It reports whether the session's role may read every row and column of a relation.
 func (s routeAdapter) ReadsAll(rel *catalog.Relation) bool { return s.readsAll(rel) }
 
 func (s *Session) readsAll(rel *catalog.Relation) bool { return s.who().ReadsAll(s.snapshot())(rel) }
 
-// verifyView is verify_view(regclass). It compares the newest committed rows.
+// verifyView implements verify_view(regclass). It runs a materialized view's query on the newest committed data, and returns whether the result
+// equals the view's stored rows.
 func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	rel, err := s.relationOf(id)
 	if err != nil {
@@ -203,7 +211,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if rel.Kind != catalog.MaterializedView {
 		return row.Null, errs.SQL(codes.WrongObjectType, "%q is not a materialized view", rel.Name)
 	}
-	// Planning checks the privileges to read the view.
+	// The plan is not used. Planning a query of the view checks that the role may read it.
 	if _, _, err := s.prepareNested("TABLE "+sql.Quote(rel.Schema)+"."+sql.Quote(rel.Name), nil); err != nil {
 		return row.Null, err
 	}

@@ -26,8 +26,8 @@ import (
 // This file has the statements that write rows in bulk: TRUNCATE, COPY, and the loader, which inserts the rows of COPY FROM, CREATE TABLE
 // AS and a large INSERT in batches. It also has the session's view of the disk, because TRUNCATE must work when the disk is full.
 
-// truncate implements TRUNCATE. It hides the committed rows, and the commit deletes them (deleteTruncated). If the disk has no room for
-// that, it replaces the tables with empty ones.
+// truncate implements TRUNCATE. It only hides the committed rows from the transaction, and the commit deletes them (deleteTruncated). If the
+// disk has no room to delete them row by row, it replaces the tables with new, empty ones instead.
 func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
 	var locks []txn.TableLock
 	for _, rel := range st.Tables {
@@ -73,6 +73,7 @@ func (s *Session) deleteTruncated(ctx context.Context) error {
 	return s.clientError(ctx, s.writeTx().DeleteTruncated(ctx))
 }
 
+// copy implements COPY. For COPY FROM, the result has the callbacks through which the protocol server passes in the client's rows.
 func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row.Value) (*result, error) {
 	format, err := copyFormat(st)
 	if err != nil {
@@ -133,7 +134,8 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 	return r, nil
 }
 
-// copyTarget takes the rows of a COPY FROM. end returns how many of them triggers have left out.
+// copyTarget is the table or view into which COPY FROM writes. write takes one batch of rows. end finishes the statement, and returns the number
+// of rows that triggers have skipped.
 type copyTarget struct {
 	write func(ctx context.Context, rows []row.Row) error
 	end   func(ctx context.Context) (skipped int64, err error)
@@ -148,7 +150,7 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 		return copyTarget{}, err
 	}
 	l := &loader{w: w, columns: st.Columns, defaults: defaults}
-	// Rows that have all columns in their order need no copy.
+	// Input rows that have all columns in the table's order are inserted without being copied, unless user code must see each row separately.
 	inPlace := len(st.Columns) == len(w.Relation.Columns) && slices.IsSorted(st.Columns) && !l.isObserved()
 	return copyTarget{
 		write: func(ctx context.Context, rows []row.Row) error {
@@ -166,11 +168,11 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 	}, nil
 }
 
-// copyIntoView hands the rows to the INSTEAD OF triggers of a view.
+// copyIntoView returns a target for COPY FROM that passes each row to the INSTEAD OF triggers of a view.
 func (s *frame) copyIntoView(st *plan.Copy, defaults []expr.Evaluator, ectx *expr.Ctx, _ bool) (copyTarget, error) {
 	s.begin()
 	view, skipped := st.Table, int64(0)
-	w := &writer{Table: &write.Table{Relation: view}, ectx: ectx} // It only assembles rows.
+	w := &writer{Table: &write.Table{Relation: view}, ectx: ectx} // This writer stores nothing, and only fills in defaults.
 	return copyTarget{
 		write: func(_ context.Context, rows []row.Row) error {
 			for _, in := range rows {
@@ -209,21 +211,21 @@ const loadBytes = 512 << 10
 // loadAfter is how many rows an INSERT writes one by one before it inserts the rest in batches.
 const loadAfter = 1000
 
-// loader inserts the rows of a statement many at a time.
+// loader collects the rows of a statement, and inserts them in batches of about loadBytes.
 type loader struct {
 	w        *writer
 	columns  []int
 	defaults []expr.Evaluator
-	rows     []row.Row // a buffer whose rows beyond its length are reused
+	rows     []row.Row // the current batch; the rows of earlier batches stay in its spare capacity for reuse
 	bytes    int64
 	inserted int
-	// skipped counts the rows that triggers have left out.
+	// skipped counts the rows that a BEFORE trigger has skipped.
 	skipped int64
-	// rowByRow is set if a routine may read the table between two rows.
+	// rowByRow turns batching off. It is set if a trigger or a default's function may read the table between two rows.
 	rowByRow bool
 }
 
-// add takes the values of the loader's columns.
+// add builds a row from in, which has the values of l.columns, and adds it to the batch. It inserts the batch once that is full.
 func (l *loader) add(ctx context.Context, in row.Row) error {
 	if l.inserted+len(l.rows) == 0 {
 		l.rowByRow = l.isObserved()
@@ -247,14 +249,14 @@ func (l *loader) add(ctx context.Context, in row.Row) error {
 	return l.flush(ctx)
 }
 
-// flush inserts the rows that have gathered.
+// flush inserts the current batch.
 func (l *loader) flush(ctx context.Context) error {
 	rs := l.rows
 	l.rows, l.bytes = l.rows[:0], 0
 	return l.insert(ctx, rs)
 }
 
-// insertInPlace is add and flush for complete rows, which it may change.
+// insertInPlace inserts rows that already have all columns of the table, in batches and without copying them. It may modify the rows.
 func (l *loader) insertInPlace(ctx context.Context, rs []row.Row) (err error) {
 	for len(rs) > 0 && err == nil {
 		n := 0
@@ -274,7 +276,7 @@ func (l *loader) insert(ctx context.Context, rs []row.Row) error {
 	return err
 }
 
-// atLine adds the line of a COPY to the error of a constraint, as PostgreSQL does.
+// atLine adds the number of the failing input line to a constraint violation during COPY FROM, as PostgreSQL does.
 func (l *loader) atLine(err error, header bool) error {
 	e, ok := err.(*errs.Error)
 	if !ok || e.Kind != errs.Constraint {
@@ -308,17 +310,18 @@ func (s *frame) fill(ctx context.Context, w *writer, p *prepared, query plan.Nod
 
 // Disk is the volume of the data directory.
 type Disk interface {
-	// Room is how much may be written before appends are refused; it is negative while they are.
+	// Room returns how many bytes may still be written before appends to the log are refused. It is negative while they are refused.
 	Room() limit.Bytes
-	// RefusesAppends reports whether this disk is full, or those of too many other members are.
+	// RefusesAppends reports whether the log refuses appends because this disk is full, or the disks of too many other cluster members are.
 	RefusesAppends() bool
 	// Release is called before a commit that frees space. It makes available the little space that such a commit needs, even on a full disk.
 	Release()
-	// AwaitStores calls wait, which waits for the stores to write. If they have no space, it cancels wait after a few seconds and returns 53100.
+	// AwaitStores calls wait, a function that blocks until tables or views have been written to disk. If a full disk stalls those writes, it
+	// cancels wait after a few seconds and fails with 53100 (disk_full).
 	AwaitStores(ctx context.Context, wait func(context.Context) error) error
 }
 
-// awaitStores is Disk.AwaitStores for a database that may have no Disk.
+// awaitStores calls wait through Disk.AwaitStores, so that a full disk ends the wait with an error. Without a Disk it calls wait directly.
 func (d *Database) awaitStores(ctx context.Context, wait func(context.Context) error) error {
 	if d.o.Disk == nil {
 		return wait(ctx)
@@ -326,7 +329,7 @@ func (d *Database) awaitStores(ctx context.Context, wait func(context.Context) e
 	return d.o.Disk.AwaitStores(ctx, wait)
 }
 
-// room is Disk.Room for a database that may have no Disk.
+// room returns how many bytes may still be written to the disk. Without a Disk there is no limit.
 func (d *Database) room() limit.Bytes {
 	if d.o.Disk == nil {
 		return math.MaxInt64
@@ -334,11 +337,13 @@ func (d *Database) room() limit.Bytes {
 	return d.o.Disk.Room()
 }
 
-// truncateCost is about how many times its own size a table takes to delete row by row: undo records, tombstones, the transaction's file.
+// truncateCost estimates the free disk space that deleting a table row by row needs, as a multiple of the table's size. The space goes to undo
+// records, tombstones and the transaction's temporary file.
 const truncateCost = 2
 
 // tooLargeToDelete reports whether TRUNCATE must replace the tables with empty ones, because the disk has no room to delete their rows one by
-// one. A published table is never replaced, since nothing would delete its rows downstream. Neither is a table that must keep its topic.
+// one. A table that is published to a topic is never replaced, since its consumers would get no deletions. Neither is a table with the option
+// keep_topic.
 func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
 	if s.db.o.Disk == nil {
 		return false

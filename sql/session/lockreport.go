@@ -25,7 +25,8 @@ func (e *environment) Locks() (list []pgcatalog.Lock) {
 		switch key := l.Resource.Key; {
 		case l.Kind == txn.RelationLock:
 			out.Database, out.Relation = databases[l.PID], l.Resource.ID
-		case l.Kind == txn.AdvisoryLock && len(key) > 8: // The key begins with 8 bytes of the number and 1 of its form (advisoryKey.resource).
+		// The key of an advisory lock begins with its 8-byte number. The next byte says whether that was given as one integer or two.
+		case l.Kind == txn.AdvisoryLock && len(key) > 8:
 			out.Database, out.Key, out.KeyForm = databases[l.PID], int64(binary.BigEndian.Uint64([]byte(key))), int(key[8])
 		}
 		list = append(list, out)
@@ -33,7 +34,7 @@ func (e *environment) Locks() (list []pgcatalog.Lock) {
 	return list
 }
 
-// blockingPIDs is pg_blocking_pids.
+// blockingPIDs implements pg_blocking_pids. It returns the process ids of the sessions whose locks the session pid is waiting for.
 func (s *Session) blockingPIDs(pid int64) row.Value {
 	list := []row.Value{}
 	if other := s.backend(pid); other != nil {

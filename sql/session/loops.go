@@ -11,6 +11,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
+// This file supplies the rows of PL/pgSQL's FOR loops over a query. prefetchingRows serves an ordinary loop, and loopRows serves a loop whose
+// body may run COMMIT or ROLLBACK.
+
 // A PL/pgSQL loop over a query fetches firstPrefetch rows before its first iteration, and laterPrefetch rows at a time after those. Volatile
 // functions in the query can observe that, so the numbers are PostgreSQL's.
 const (
@@ -18,7 +21,7 @@ const (
 	laterPrefetch = 50
 )
 
-// prefetchingRows joins small batches to one of at least minRows rows.
+// prefetchingRows combines small batches into batches of at least minRows rows. After the first batch, minRows becomes laterPrefetch.
 type prefetchingRows struct {
 	batches
 	minRows int
@@ -44,8 +47,8 @@ func (p *prefetchingRows) Next(ctx context.Context) (rows []row.Row, _ error) {
 	return rows, nil
 }
 
-// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are computed on demand, until materialize buffers the rest
-// before a COMMIT or ROLLBACK.
+// loopRows are the rows of a PL/pgSQL loop whose body may end the transaction. They are read from the query on demand. Before a COMMIT or
+// ROLLBACK, materialize stores the remaining rows in a spool, from which the loop continues.
 type loopRows struct {
 	query batches
 	batch []row.Row
@@ -54,8 +57,8 @@ type loopRows struct {
 	count, read int64
 }
 
-// loopAcrossCommits calls each with the rows of a PL/pgSQL loop whose body may end the transaction. A query without side effects is read to
-// its end before the first iteration, so that the body may redefine its tables.
+// loopAcrossCommits runs a PL/pgSQL loop whose body, the function each, may end the transaction. A query without side effects is read to its
+// end before the first iteration, so that the body may run DDL on the query's tables.
 func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batches, each func(row.Row) error) error {
 	r, loop := &h.s.routines, &loopRows{query: rows}
 	if query == nil || !exec.HasEffects(query) {
@@ -68,7 +71,8 @@ func (h *host) loopAcrossCommits(ctx context.Context, query plan.Node, rows batc
 	return drain(ctx, loop, each)
 }
 
-// Next returns a copy of the batch, since materialize may go on reading the query while the loop has it.
+// Next returns the next rows. It copies the query's batch, because a COMMIT in the loop's body makes materialize read further batches, which
+// would overwrite the batch that the loop is still using.
 func (l *loopRows) Next(ctx context.Context) ([]row.Row, error) {
 	if l.spool == nil {
 		batch, err := l.query.Next(ctx)
@@ -83,7 +87,7 @@ func (l *loopRows) Next(ctx context.Context) ([]row.Row, error) {
 	return l.batch, err
 }
 
-// materialize reads the query to its end, before the transaction ends.
+// materialize stores the remaining rows of the query in a spool and closes the query, so that the loop can continue after the transaction ends.
 func (l *loopRows) materialize(ctx context.Context, s *Session) error {
 	if l.spool != nil {
 		return nil

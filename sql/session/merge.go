@@ -17,8 +17,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// MERGE runs a query that joins its source with the target table. Each row of that join begins with the target's columns, which are NULL if
-// no target row matches. The first WHEN clause that applies to the row then inserts, updates or deletes.
+// This file implements MERGE. It runs a query that joins the statement's source with the target table. Each row of that join begins with the
+// target's columns, which are NULL if no target row matches. The first WHEN clause that applies to the row then inserts, updates or deletes.
 
 // mergeAction is a WHEN clause of MERGE, compiled.
 type mergeAction struct {
@@ -53,7 +53,7 @@ func compileMerge(st *plan.Merge) (*compiledWrite, error) {
 	return c, c.subqueries.prepare(st.With)
 }
 
-// merge is MERGE.
+// merge runs a MERGE statement. Under READ COMMITTED it starts again if another transaction has updated a matched row.
 func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []row.Value) (*result, error) {
 	c, err := p.compiled(func() (*compiledWrite, error) { return compileMerge(st) })
 	if err != nil {
@@ -74,6 +74,7 @@ func (s *frame) merge(ctx context.Context, p *prepared, st *plan.Merge, args []r
 	return command("MERGE " + strconv.FormatInt(n, 10)), s.concludeWrites(ctx, w)
 }
 
+// mergeOnce is one attempt of a MERGE. It returns the number of rows that were inserted, updated or deleted.
 func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compiledWrite, args []row.Value) (n int64, err error) {
 	if err := s.fireBeforeStatement(w, p.plan); err != nil {
 		return 0, err
@@ -89,7 +90,7 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 				n++
 				return err
 			}
-			// The target row is gone: try again with NULL in its columns.
+			// Another transaction has deleted the target row. The source row is tried again as NOT MATCHED, with NULL in the target's columns.
 			width := len(w.Relation.Columns)
 			r = append(make(row.Row, width, len(r)), r[width:]...)
 		}
@@ -153,7 +154,7 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 		return write.ErrTriggeredChange
 	}
 	if locked.Row == nil {
-		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted) // The deletion must be durable before the statement relies on it.
+		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted) // The deleting commit must be durable before the statement relies on it.
 	}
 	if locked.Changed {
 		return txn.ErrChanged

@@ -16,13 +16,13 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// Some built-in functions run a query of their own inside the calling statement. This file runs such queries, and has the checks that keep
-// them, read-only sessions and dry runs from changing anything.
+// Some built-in functions run a query of their own inside the calling statement. This file runs such queries. It also has the checks that
+// refuse side effects in those queries, in read-only sessions, and in dry-run sessions, whose transactions are always rolled back.
 
 // nestedBytes bounds the result of a function's query, which is held in memory in addition to what the calling statement holds.
 const nestedBytes = 64 * limit.MiB
 
-// Query runs a read-only query for a function of the running statement: see expr.Env.
+// Query implements expr.Env. It runs a read-only query for a built-in function of the running statement, and returns all its rows.
 func (e *environment) Query(text string, params []string) ([]row.Column, []row.Row, error) {
 	s := e.s.newFrame()
 	s.nested = true
@@ -34,7 +34,8 @@ func (e *environment) Query(text string, params []string) ([]row.Column, []row.R
 		return nil, nil, err
 	}
 	ctx := s.statementContext()
-	release, err := s.reads.Within(ctx, e.held) // nil where no version was needed yet, such as in RETURNING
+	// The query reads the snapshot of the calling statement. Within takes a new one if that statement has none, as in RETURNING.
+	release, err := s.reads.Within(ctx, e.held)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -67,7 +68,7 @@ func (e *environment) Query(text string, params []string) ([]row.Column, []row.R
 	}
 }
 
-// prepareNested checks a function's query and reads its parameters.
+// prepareNested plans the query of a built-in function, checks that it only reads, and parses the values of its parameters from text.
 func (s *Session) prepareNested(text string, params []string) (*prepared, []row.Value, error) {
 	list, err := parse.Parse(text)
 	if err != nil {
@@ -84,7 +85,8 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 		return nil, nil, err
 	}
 	for _, r := range p.calls.Routines {
-		// Only routines that compute from their arguments alone (sealed) are allowed, because even a stable one can call a volatile one.
+		// A user-defined function is allowed only if it computes from its arguments alone (Sealed), because even a stable function can call a
+		// volatile one.
 		if p.calls.Stable || !bind.ReachOf(p.catalog, r).Sealed() {
 			return nil, nil, readOnlyError("%s()", r.Name)
 		}
@@ -102,7 +104,8 @@ func (s *Session) prepareNested(text string, params []string) (*prepared, []row.
 	return p, args, nil
 }
 
-// checkAllowed refuses a statement that a read-only session, a dry run, or the user of an identity provider may not run.
+// checkAllowed refuses a statement that this kind of session may not run. It restricts read-only sessions, dry-run sessions (sql.Trial), and
+// users who have logged in through an identity provider.
 func (s *Session) checkAllowed(st plan.Statement) error {
 	if s.hasClaims {
 		if err := s.checkAllowedWithClaims(st); err != nil {
@@ -116,11 +119,11 @@ func (s *Session) checkAllowed(st plan.Statement) error {
 	case *plan.Show:
 		return nil
 	case *plan.Explain:
-		if _, changes := st.Statement.(plan.Modification); changes && !st.Analyze { // only its plan is shown
+		if _, changes := st.Statement.(plan.Modification); changes && !st.Analyze { // EXPLAIN without ANALYZE does not run the write.
 			return nil
 		}
 	case *plan.Set:
-		if st.Name == "miracledb.as_of" { // reads, too
+		if st.Name == "miracledb.as_of" { // This setting only chooses the point in time that queries read.
 			return nil
 		}
 	}
@@ -136,9 +139,9 @@ func (s *Session) checkAllowed(st plan.Statement) error {
 	return checkReadOnlyStatement(st)
 }
 
-// checkReadOnlyStatement refuses a statement that may do more than read rows. That is any statement but a SELECT or its EXPLAIN without ANALYZE, and a
-// SELECT with row locks, writes in WITH, or volatile functions other than those in volatileWithoutEffects. Some volatile functions change
-// settings, sequences or other sessions.
+// checkReadOnlyStatement refuses a statement that may do more than read rows. It accepts only a SELECT, or the EXPLAIN of one without ANALYZE.
+// The SELECT must not lock rows or write in WITH. It must not call volatile functions other than those in volatileWithoutEffects, because some
+// change settings, sequences or other sessions.
 func checkReadOnlyStatement(st plan.Statement) error {
 	if e, ok := st.(*plan.Explain); ok && !e.Analyze {
 		st = e.Statement

@@ -18,10 +18,11 @@ import (
 // effect when it commits. Notifications then pass in memory to the mailbox of each listening session. They are never written to the log.
 
 const (
-	// maxChannel and maxPayload are PostgreSQL's (NAMEDATALEN, NOTIFY_PAYLOAD_MAX_LENGTH): lengths must be below them.
+	// maxChannel and maxPayload are PostgreSQL's NAMEDATALEN and NOTIFY_PAYLOAD_MAX_LENGTH. A channel name and a payload must be shorter, in bytes.
 	maxChannel = 64
 	maxPayload = 8000
-	// maxNotifyBytes bounds the undelivered notifications of one listener, which may be in a long transaction.
+	// maxNotifyBytes bounds the undelivered notifications of one listening session, which receives none during a transaction block. It also
+	// bounds the notifications that one transaction queues.
 	maxNotifyBytes = 64 * limit.MiB
 )
 
@@ -41,22 +42,22 @@ type channelKey struct {
 
 // mailbox has the undelivered notifications of one listening session.
 type mailbox struct {
-	waiting []sql.Notification // guarded by the notifyHub
+	waiting []sql.Notification // guarded by notifyHub.mu
 	size    int
 	wake    chan struct{} // receives a value when a notification arrives
 }
 
-// notifyState is a session's part in LISTEN and NOTIFY.
+// notifyState is the LISTEN and NOTIFY state of one session.
 type notifyState struct {
 	box *mailbox // nil until the first LISTEN
 	// channels are those that the session listens to.
 	channels []string
-	// pending is what the transaction has asked for: it happens at its commit.
+	// pending has the transaction's LISTEN, UNLISTEN and NOTIFY commands, which take effect at its commit.
 	pending    []notifyCommand
 	savepoints []notifySavepoint
-	// notified has the notifications among pending.
+	// notified is the set of the NOTIFY commands in pending, so that a duplicate is queued only once.
 	notified map[notifyCommand]bool
-	// bytes is the memory of pending.
+	// bytes is the approximate size of the commands in pending.
 	bytes limit.Bytes
 }
 
@@ -210,7 +211,7 @@ func (s *Session) runNotifyCommands() {
 	}
 }
 
-// leave ends listening to a channel, or to all. The caller holds the mutex.
+// leave stops a session from listening to a channel, or to all channels if channel is "". The caller holds e.mu.
 func (e *notifyHub) leave(g *notifyState, database delta.RelationID, channel string) {
 	g.channels = slices.DeleteFunc(g.channels, func(c string) bool {
 		if channel != "" && c != channel {
@@ -225,14 +226,14 @@ func (e *notifyHub) leave(g *notifyState, database delta.RelationID, channel str
 	})
 }
 
-// stopListening is UNLISTEN * without a transaction.
+// stopListening stops listening to all channels at once, without waiting for a commit.
 func (s *Session) stopListening() {
 	s.db.notifyHub.mu.Lock()
 	defer s.db.notifyHub.mu.Unlock()
 	s.db.notifyHub.leave(&s.notifyState, s.database, "")
 }
 
-// Notifications returns the notifications that have arrived since the last call. It returns none in a transaction block.
+// Notifications returns the notifications that have arrived since the last call. As in PostgreSQL, none are delivered in a transaction block.
 func (s *Session) Notifications() []sql.Notification {
 	if s.notifyState.box == nil || s.inExplicitBlock {
 		return nil
@@ -253,7 +254,7 @@ func (s *Session) Notified() <-chan struct{} {
 	return s.notifyState.box.wake
 }
 
-// listeningChannels is pg_listening_channels().
+// listeningChannels implements pg_listening_channels().
 func (s *Session) listeningChannels() row.Value {
 	list := make([]row.Value, len(s.notifyState.channels))
 	for i, c := range s.notifyState.channels {
@@ -262,7 +263,7 @@ func (s *Session) listeningChannels() row.Value {
 	return row.NewList(list)
 }
 
-// listenTo is LISTEN and UNLISTEN.
+// listenTo implements LISTEN, and UNLISTEN if stop is set. The command takes effect at the commit.
 func (s *Session) listenTo(_ context.Context, channel string, stop bool) error {
 	kind := listen
 	if stop {

@@ -21,7 +21,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ReservedSessions is superuser_reserved_connections.
+// This file starts sessions, in three layers. newSession logs a role in and applies its settings. newUnlistedSession adds the CONNECT check and
+// the client's options. Open also enforces the connection limits and registers the session. Requests that need no session, such as those of
+// Kafka clients, use newSession too, so that a role's defaults apply to them.
+
+// ReservedSessions is the number of connection slots that only superusers may take, like PostgreSQL's superuser_reserved_connections.
 const ReservedSessions = 3
 
 // Open starts a session. Every protocol opens its sessions here.
@@ -85,7 +89,7 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	return s, nil
 }
 
-// blankSession returns a session without a user.
+// blankSession returns a session in which no role has logged in yet.
 func (d *Database) blankSession(database delta.RelationID) *Session {
 	s := &Session{db: d, lockOwner: &txn.LockOwner{}, database: database, settings: settings.New(), started: d.o.Clock.Now()}
 	s.reader, s.changer = d.stores.Reader(routeAdapter{s}), d.definitions.Changer(ddlAdapter{routeAdapter{s}})
@@ -96,7 +100,8 @@ func denied(format string, args ...any) *errs.Error {
 	return errs.SQL(codes.InsufficientPrivilege, format, args...)
 }
 
-// newSession logs a user in and applies, in rising precedence, the settings of the server, of the role, of the role in this database, and of the client.
+// newSession logs a user in and applies the initial settings. Each source overrides the earlier ones: the server's settings, the role's defaults,
+// the role's defaults for this database, and the client's startup parameters.
 func (d *Database) newSession(database delta.RelationID, user string, client map[string]string) (*Session, error) {
 	s := d.blankSession(database)
 	role, err := s.logIn(user)
@@ -136,7 +141,8 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 	return s, nil
 }
 
-// startSetting gives a setting the value that RESET returns to. As in PostgreSQL, the session user is always the one that logged in.
+// startSetting sets the initial value of a setting, to which RESET returns. A value for session_authorization is checked but not applied,
+// because, as in PostgreSQL, a session always starts as the role that has logged in.
 func (s *Session) startSetting(name, value string) error {
 	if namesRole(name) {
 		if err := s.assumeRole(settings.Key(name), value); err != nil || settings.Key(name) != "role" {
@@ -146,7 +152,8 @@ func (s *Session) startSetting(name, value string) error {
 	return s.settings.Start(name, value)
 }
 
-// Caller returns what a new session of a user in the first database would begin with. Errors: 28000.
+// Caller returns the role, the read-only mode and the search path with which a new session of a user would begin in the default database. It
+// fails with 28000 if the user does not exist or may not log in.
 func (d *Database) Caller(user string) (sql.Caller, error) {
 	return d.callerIn(catalog.DatabaseID, user)
 }
@@ -164,13 +171,15 @@ func (d *Database) callerIn(database delta.RelationID, user string) (sql.Caller,
 	return sql.Caller{Role: id.current.Role.Name, ReadOnly: s.inPast() || s.parsedSettings().readOnly, SearchPath: path}, nil
 }
 
-// May is auth.Guard.May for a request of a user, whose role defaults apply as in a session. Errors: 28000, 42501, 25006.
+// May checks that a user may perform an operation on a topic, in a request outside SQL. Unlike auth.Guard.May, it applies the role's default
+// settings as a session would. It fails with 28000 if the user cannot log in, 42501 without the privilege, and 25006 for a write by a role that
+// is read-only by default.
 func (d *Database) May(user string, op access.Operation, topic string) error {
 	guard := d.Guard()
 	return d.mayAs(auth.DatabaseOf(guard.RelationOf(topic)), user, op, func(role string) error { return guard.May(role, op, topic) })
 }
 
-// MayAny is auth.Guard.MayAny for a request of a user, whose role defaults apply as in a session.
+// MayAny is like May, but checks that the user may perform the operation on at least one topic.
 func (d *Database) MayAny(user string, op access.Operation) error {
 	return d.mayAs(catalog.DatabaseID, user, op, func(role string) error { return d.Guard().MayAny(role, op) })
 }

@@ -12,19 +12,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A plan takes up to about a hundred times the memory of its text, as for a long list of VALUES. The cache is therefore bounded by the length
-// of its texts as well as by their number.
+// These constants bound the plan cache. A plan takes up to about a hundred times the memory of its statement's text, as for a long list of
+// VALUES. The cache is therefore bounded by the total length of the texts as well as by their number.
 const (
-	// planCacheSize is several times the number of statements that a large application has.
+	// planCacheSize is the most plans in the cache. It is several times the number of statements that a large application has.
 	planCacheSize = 4096
-	// The texts may take 1/planTextShare of the queries' memory, within these bounds.
+	// The texts of all cached statements may take 1/planTextShare of the memory for queries, clamped to [minPlanTextBytes, maxPlanTextBytes].
 	planTextShare                      = 512
 	minPlanTextBytes, maxPlanTextBytes = 128 * limit.KiB, 16 * limit.MiB
-	// One text may take 1/longPlanShare of that. A longer one is not cached, so that a bulk load does not displace the other plans.
+	// One statement's text may take 1/longPlanShare of the cache's limit for all texts. A longer statement is not cached, so that a bulk load does
+	// not displace the other plans.
 	longPlanShare = 8
 )
 
-// planCache keeps checked statements by text, so that the hot path neither parses nor plans.
+// planCache keeps the plans of statements for all sessions, so that a repeated statement is not planned again. A plan is returned only for the
+// catalog snapshot against which it was made.
 type planCache struct {
 	maxTextBytes limit.Bytes
 	mu           struct {
@@ -77,7 +79,8 @@ func (c *planCache) put(key planKey, p *prepared) {
 	defer c.mu.Unlock()
 	if c.mu.plans[key] == nil {
 		if len(c.mu.plans) >= planCacheSize || c.mu.textBytes+size > c.maxTextBytes {
-			clear(c.mu.plans) // Statements with literals in their text cause this, and their plans are seldom used again.
+			// The whole cache is dropped. Statements with literals in their text fill it up, and their plans are seldom used again.
+			clear(c.mu.plans)
 			c.mu.textBytes = 0
 		}
 		c.mu.textBytes += size

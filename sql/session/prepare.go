@@ -21,6 +21,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file plans statements, decides when a plan is out of date, and keeps a session's named prepared statements, both those of the wire
+// protocol and those of SQL's PREPARE.
+
 // prepared is a checked and planned statement. Sessions share it through the planCache, so it is immutable except for the fields in once.
 type prepared struct {
 	statement      *parse.Statement
@@ -28,33 +31,36 @@ type prepared struct {
 	plan           plan.Statement
 	params         []row.Type
 	columns        []sql.Column
-	catalog        *catalog.Snapshot // what it was planned against
+	catalog        *catalog.Snapshot // the catalog against which it was planned
 	path           string
 	who            *auth.Subject // the role for which it was planned
-	rowSecurityOff bool          // with row_security = off
+	rowSecurityOff bool          // set if it was planned with row_security = off
 	// literals has the session's TimeZone, DateStyle and IntervalStyle if they have affected a literal of the statement, and "" otherwise.
 	literals string
-	// onlyForTxStart is zero, or the start time of the only transaction for which the plan is valid, as when it has a literal such as 'now'. refreshed
-	// is the number of views that this transaction had refreshed when the plan was made.
+	// onlyForTxStart is zero if any transaction may use the plan. Otherwise it is the start time of the only transaction that may, for example
+	// because a literal such as 'now' was evaluated during planning. refreshed is the length of transaction.refreshed at that time, because the
+	// plan replaces the materialized views in that list by their queries.
 	onlyForTxStart time.Time
 	refreshed      int
-	// modifiesInWith says that it has a data-modifying WITH.
+	// modifiesInWith is set if the statement has a data-modifying WITH.
 	modifiesInWith bool
 	views          func() []*catalog.Relation // lists the materialized views that the statement reads
-	// variables are those of the routine that the statement is part of, or nil. calls are the routines that it calls.
+	// variables are the variables of the function or procedure whose body contains the statement, or nil. calls lists the user-defined functions
+	// that the statement calls.
 	variables *routine.Variables
 	calls     bind.Calls
 	// inlined is the same statement with set-returning functions inlined, which the session runs instead. It may be nil. See setInliner.
 	inlined *prepared
-	// shared is the plan of the same text with its integer literals replaced by parameters, which runs instead, with args (shaped.go). It
-	// is nil if the statement has its own plan.
+	// shared lets statements that differ only in integer literals use one plan (shaped.go). It is the plan of the text with those literals replaced
+	// by parameters, and args has the literals' values. shared is nil if the statement has its own plan.
 	shared *prepared
 	args   []row.Value
 
+	// once has what is computed when the statement first runs.
 	once struct {
 		sync.Mutex
-		route *route.Route   // of a Select, or of the query of another statement
-		write *compiledWrite // of INSERT, UPDATE, DELETE, COPY FROM
+		route *route.Route   // the executable form of the statement's query
+		write *compiledWrite // the compiled expressions of a statement that writes rows
 	}
 }
 
@@ -65,7 +71,8 @@ func (p *prepared) Columns() []sql.Column    { return p.columns }
 func (p *prepared) Statement() sql.Statement { return p.statement }
 func (p *prepared) EndsBlock() bool          { return p.statement.EndsBlock() }
 
-// isStale reports whether the plan was made for another catalog than the session's next statement sees.
+// isStale reports whether the statement must be planned again, because the session's catalog, search path, role or relevant settings differ
+// from those for which the plan was made.
 func (p *prepared) isStale(s *Session) bool {
 	id := s.identify()
 	if p.catalog != id.catalog || p.path != id.pathText {
@@ -75,8 +82,8 @@ func (p *prepared) isStale(s *Session) bool {
 	return !samePrivileges || !p.suitsSession(s)
 }
 
-// suitsSession reports whether the plan has parsed its literals as the session would now, and accounts for the transaction's REFRESH MATERIALIZED
-// VIEW statements.
+// suitsSession reports whether the plan fits the session's current state. Its literals must have been parsed with the same settings, and it must
+// not be tied to another transaction. It must also reflect the transaction's REFRESH MATERIALIZED VIEW statements, which change how views are read.
 func (p *prepared) suitsSession(s *Session) bool {
 	parsesLiteralsAlike := p.literals == "" || p.literals == s.parsedSettings().literals
 	isValidInThisTx := p.onlyForTxStart.IsZero() || p.onlyForTxStart.Equal(s.txStart)
@@ -101,7 +108,8 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 		}
 		return s.prepare(ctx, ps, types)
 	})
-	// Another transaction may be about to make this DDL valid, so it is analyzed again when it runs (runDefinition).
+	// DDL that fails to plan may become valid when a concurrent transaction commits. It gets a placeholder plan, and runDefinition plans it again
+	// when it runs.
 	if err != nil && len(types) == 0 && ps.Shape == nil && ddl.MayFitLater(ps, err) {
 		return &prepared{statement: ps, queryID: ps.QueryID(), plan: &plan.Unbound{}}, nil
 	}
@@ -113,10 +121,11 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 	return p, nil
 }
 
-// longStatement is the size in bytes from which binding a statement may take long.
+// longStatement is the length in bytes from which a statement may take so long to plan that the client must be able to cancel the planning.
 const longStatement = 4096
 
-// beginActivityIfLong lets Cancel and statement_timeout end the binding of a long statement, unless they already apply to a running statement.
+// beginActivityIfLong registers the planning of a long text as a running statement, so that Cancel and statement_timeout can end it. It does
+// nothing if a statement is registered already.
 func (s *Session) beginActivityIfLong(ctx context.Context, text string) (context.Context, func()) {
 	s.running.Lock()
 	watched := s.running.cancel != nil
@@ -131,7 +140,8 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 	return s.prepareWith(ctx, st, types, nil)
 }
 
-// prepareWith plans a statement, or returns its cached plan. A plan with the variables of a routine is cached by that routine instead.
+// prepareWith plans a statement, or returns its cached plan. variables is not nil for a statement in the body of a function or procedure. Such
+// a plan bypasses the shared plan cache, because the routine caches it itself.
 func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
 	id := s.identify()
 	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planningRole(), rowSecurityOff: id.rowSecurityOff}
@@ -151,7 +161,8 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	if err != nil {
 		return nil, err
 	}
-	inlined := inlineSets(checked, o) // It may read literals, so it comes first.
+	// Inlining may parse further literals, which newPrepared must find noted in o.Literals. So it comes first.
+	inlined := inlineSets(checked, o)
 	p := s.newPrepared(st, checked, params, key.path, o)
 	if inlined != nil {
 		p.inlined = s.newPrepared(st, inlined, params, key.path, o)
@@ -163,7 +174,7 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	return p, nil
 }
 
-// newPrepared describes a statement that the session has just bound with o.
+// newPrepared wraps a plan that the session has just bound with the options o, and records what the plan depends on.
 func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, params []row.Type, path string, o bind.Options) *prepared {
 	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: o.Catalog, path: path, who: o.As, rowSecurityOff: o.Unfiltered}
 	p.columns, p.modifiesInWith = s.resultColumns(checked), modifiesInWith(checked)
@@ -200,7 +211,7 @@ func (s *Session) resultColumns(st plan.Statement) []sql.Column {
 	return describe(st.ResultColumns())
 }
 
-// describe returns columns as the protocols report them.
+// describe converts a plan's columns to the column descriptions that clients get.
 func describe(cols []plan.Column) []sql.Column {
 	if cols == nil {
 		return nil
@@ -220,7 +231,7 @@ func describeQuery(n plan.Node) []sql.Column {
 type namedStatement struct {
 	*prepared // nil for the empty statement
 	created   time.Time
-	// source is the text with the PREPARE that created it; "" if the protocol did.
+	// source is the query text that contains the statement's PREPARE. It is "" for a statement that was prepared through the wire protocol.
 	source string
 }
 
@@ -243,14 +254,14 @@ func (s *Session) prepareNamed(ctx context.Context, st *plan.Prepare, source str
 	return s.keep(st.Name, p, source)
 }
 
-// maxPrepared bounds the prepared statements of a session; drivers make up to a few hundred.
+// maxPrepared bounds the prepared statements of a session. It is far above the few hundred that drivers create.
 const maxPrepared = 10000
 
 func duplicateStatement(name string) error {
 	return errs.SQL(codes.DuplicatePreparedStatement, "prepared statement %q already exists", name)
 }
 
-// Named returns the prepared statement with a name. See sql.Session.
+// Named implements sql.Session. It looks up a prepared statement by name. For the empty statement it returns nil and true.
 func (s *Session) Named(name string) (sql.Prepared, bool) {
 	p, ok := s.statements[name]
 	if p.prepared == nil {
@@ -259,7 +270,7 @@ func (s *Session) Named(name string) (sql.Prepared, bool) {
 	return p.prepared, ok
 }
 
-// Keep gives a prepared statement a name.
+// Keep stores a prepared statement under a name. It fails if the name is taken.
 func (s *Session) Keep(name string, p sql.Prepared) error {
 	own, _ := p.(*prepared)
 	return s.keep(name, own, "")
@@ -277,7 +288,7 @@ func (s *Session) keep(name string, p *prepared, source string) error {
 	return nil
 }
 
-// Forget removes the prepared statement with a name.
+// Forget removes the prepared statement with the given name.
 func (s *Session) Forget(name string) { delete(s.statements, name) }
 
 func (s *frame) executeNamed(ctx context.Context, st *plan.Execute, args []row.Value) (*result, error) {

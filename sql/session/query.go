@@ -14,6 +14,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file connects a session with sql/route, which chooses the executor of a query and runs it.
+
 // query runs a SELECT.
 func (s *frame) query(ctx context.Context, p *prepared, n plan.Node, args []row.Value) (*result, error) {
 	rs, err := s.open(ctx, p, n, args)
@@ -23,7 +25,7 @@ func (s *frame) query(ctx context.Context, p *prepared, n plan.Node, args []row.
 	return &result{columns: p.columns, rows: rs, word: "SELECT", answered: rs.Answered}, nil
 }
 
-// open starts a query of the statement p, which may be nil.
+// open starts the query n and returns its rows. p is the statement that n belongs to, which caches the query's executable form. p may be nil.
 func (s *frame) open(ctx context.Context, p *prepared, n plan.Node, args []row.Value) (*route.Rows, error) {
 	r, err := p.route(ctx, n)
 	if err != nil {
@@ -32,7 +34,7 @@ func (s *frame) open(ctx context.Context, p *prepared, n plan.Node, args []row.V
 	return s.reads.Open(ctx, r, args)
 }
 
-// route returns the statement's query as sql/route has prepared it for the executors, which happens once. p may be nil.
+// route returns the executable form of n, which is the query of the statement p. The result is cached in p, unless p is nil.
 func (p *prepared) route(ctx context.Context, n plan.Node) (*route.Route, error) {
 	if p == nil {
 		return route.Prepare(ctx, n)
@@ -43,7 +45,7 @@ func (p *prepared) route(ctx context.Context, n plan.Node) (*route.Route, error)
 	if r != nil && r.Query() == n {
 		return r, nil
 	}
-	r, err := route.Prepare(ctx, n) // This runs outside the mutex, because a wait for it cannot be canceled.
+	r, err := route.Prepare(ctx, n) // Prepare runs outside the mutex, because a session that waits for a mutex cannot be canceled.
 	if err == nil {
 		p.once.Lock()
 		p.once.route = r
@@ -78,13 +80,15 @@ func (s routeAdapter) Computed(ctx context.Context, rel *catalog.Relation) ([]ro
 	return pgcatalog.Rows(&environment{s: s.Session}, rel)
 }
 
-// inPast reports whether the session reads an earlier moment.
+// inPast reports whether the session reads an earlier state of the database, which the setting miracledb.as_of selects.
 func (s *Session) inPast() bool { return s.parsedSettings().AsOf != "" }
 
 // Size returns the approximate number of rows and bytes of a relation.
 func (d *Database) Size(rel *catalog.Relation) (rows, bytes int64) {
 	rows, bytes = d.stores.Estimate(rel), d.stores.Size(rel)
-	if d.o.Shard.Whole() || rel.Merged() || !d.o.Catalog.Current().Sharded(rel) { // every shard may have a row for each group of such a view
+	// In a sharded cluster, the size of this node's shard is multiplied by the number of shards. A view that stores partial aggregates (Merged) is
+	// the exception, because every shard may have a row for each of its groups.
+	if d.o.Shard.Whole() || rel.Merged() || !d.o.Catalog.Current().Sharded(rel) {
 		return rows, bytes
 	}
 	return rows * int64(d.o.Shard.Count), bytes * int64(d.o.Shard.Count)

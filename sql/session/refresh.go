@@ -11,9 +11,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// refresh implements REFRESH MATERIALIZED VIEW: it waits until the view reflects every write acknowledged so far. If the transaction has
-// changed what the view reads, its later statements run the view's query instead of reading the stored rows. Where that query would give
-// other rows than the view (canRunViewQuery), the client gets a warning instead.
+// refresh implements REFRESH MATERIALIZED VIEW. Views are maintained continuously, so it only waits until the view reflects every write
+// acknowledged so far.
+//
+// The stored rows never include uncommitted changes. If the transaction has changed an input of the view, its later statements therefore run
+// the view's query instead of reading the stored rows. Where that query would give other rows than the view (canRunViewQuery), the client gets
+// a warning instead.
 func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	behind := s.appendStaleViews(view, nil)
 	if i := slices.IndexFunc(behind, func(v *catalog.Relation) bool { return !s.canRunViewQuery(v) }); i >= 0 {
@@ -33,13 +36,14 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	return s.reader.AwaitViews(ctx, view)
 }
 
-// appendStaleViews adds to a list the materialized views that lack changes of the transaction: the view itself, and those that it reads.
+// appendStaleViews appends to list the materialized views whose inputs the transaction has changed, directly or through other materialized
+// views. It considers view and all materialized views that view reads.
 func (s *Session) appendStaleViews(view *catalog.Relation, list []*catalog.Relation) []*catalog.Relation {
 	if s.tx == nil || slices.Contains(list, view) {
 		return list
 	}
 	behind := false
-	for _, id := range view.DependsOn { // DependsOn includes the relations under plain views.
+	for _, id := range view.DependsOn { // DependsOn already includes the relations that are read through plain views.
 		if in, ok := s.snapshot().ByID(id); ok && in.Kind == catalog.MaterializedView {
 			list = s.appendStaleViews(in, list)
 			behind = behind || slices.Contains(list, in)
@@ -63,7 +67,8 @@ func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 	return schemachange.RunsIn(view, snap, s.Location())
 }
 
-// notifyOfStaleViews tells the client, once in a transaction, that a query reads a materialized view without the transaction's own changes.
+// notifyOfStaleViews sends a notice if a query reads a materialized view that lacks the transaction's uncommitted changes. It sends at most one
+// notice in a transaction.
 func (s *Session) notifyOfStaleViews(p *prepared) {
 	if s.tx == nil || s.notifiedOfStaleViews || s.tx.Count() == 0 || p.views == nil {
 		return

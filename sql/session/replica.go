@@ -12,29 +12,30 @@ import (
 )
 
 // Replica is the session through which a subscription (CREATE SUBSCRIPTION) writes what it replicates from PostgreSQL. It runs a series of
-// transactions, which change definitions by SQL text and write rows directly. A transaction begins with its first change. As in PostgreSQL's
-// replica role, foreign keys are not checked. Only one goroutine may call the methods.
+// transactions, which run DDL as SQL text and write rows directly. A transaction begins with its first change. As with PostgreSQL's
+// session_replication_role = replica, foreign keys are not checked. Only one goroutine may call the methods.
 type Replica struct {
 	s *Session
-	// table is the one that was opened last.
+	// table caches the result of the last call of Table.
 	table *write.Table
 }
 
-// Replica opens a session in the name of a role.
+// Replica opens a session that writes a subscription's changes into a database, as the given role.
 func (d *Database) Replica(database delta.RelationID, role uint32) *Replica {
 	s := d.newInternalSession()
 	s.database, s.identity.login, s.replicates = database, role, true
-	s.settings.Fix("search_path", "pg_catalog") // the source qualifies every other name, and the role is a superuser
+	// The role is a superuser, so a name must not resolve to an object that another user has created. Names from the source are schema-qualified.
+	s.settings.Fix("search_path", "pg_catalog")
 	return &Replica{s: s}
 }
 
-// Superuser reports whether the role is a superuser. Table checks no privileges, so no other role may write through a Replica.
+// Superuser reports whether the session's role is a superuser. Replica.Table checks no privileges, so no other role may write through a Replica.
 func (r *Replica) Superuser() bool { return r.s.who().Super }
 
 // Catalog returns the definitions that the transaction sees.
 func (r *Replica) Catalog() *catalog.Snapshot { return r.s.snapshot() }
 
-// Define runs DDL. When it fails, the transaction stays as it was.
+// Define runs the DDL statements in text. If one fails, all of them are undone, and the transaction stays usable.
 func (r *Replica) Define(ctx context.Context, text string) error {
 	const mark = "\x00define"
 	tx := r.s.begin()
@@ -67,7 +68,8 @@ func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (_ *write.Ta
 	return r.table, err
 }
 
-// Reject adds a row to the table's t__rejected as a part of the transaction.
+// Reject records a replicated row that a table cannot store, as a part of the transaction. The row appears in the relation TABLE__rejected,
+// with the reason.
 func (r *Replica) Reject(table *catalog.Relation, reason string, key, value []byte) error {
 	return r.s.begin().Write(txn.Change{Relation: ingest.Rejections, New: ingest.Rejection(table, reason, key, value)})
 }
@@ -75,8 +77,8 @@ func (r *Replica) Reject(table *catalog.Relation, reason string, key, value []by
 // Commit ends the transaction and waits until it is durable.
 func (r *Replica) Commit(ctx context.Context) error { return r.s.commit(ctx) }
 
-// CommitIn commits without waiting for the disk, so that the next transaction can begin. A transaction in chain takes effect only if all
-// earlier ones in chain do.
+// CommitIn commits without waiting for the disk, so that the next transaction can begin. The returned function waits for the outcome. The
+// argument chain links successive commits: each takes effect only if all earlier ones in the chain do.
 func (r *Replica) CommitIn(ctx context.Context, chain *txn.Chain) (wait func() error, err error) {
 	tx := r.s.begin()
 	if err := r.s.completeChanges(ctx); err != nil {

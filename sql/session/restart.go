@@ -15,11 +15,12 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 )
 
-// A statement restarts if it has waited, usually for a lock, and its plan or the rows that it has found are out of date afterwards. It keeps
-// the row and table locks that it has acquired. Its other effects are undone by a rollback to a hidden savepoint, except that sequences stay
-// advanced.
+// This file restarts statements. A statement restarts if it has waited, usually for a lock, and its plan or the rows that it has found are out
+// of date afterwards. It keeps the row and table locks that it has acquired. Its other effects are undone by a rollback to a hidden savepoint,
+// except that sequences stay advanced. runWithRestarts does this for DML, and runDefinition for DDL.
 
-// nonTransactionalState is the state of a session that no rollback restores. A statement that has changed it fails instead of starting again.
+// nonTransactionalState is the state of a session that no rollback restores: its prepared statements and the positions of its cursors. A
+// statement that has changed this state cannot be restarted, and fails instead.
 type nonTransactionalState struct {
 	preparations int
 	positions    map[*cursor]int64
@@ -43,12 +44,14 @@ func (l nonTransactionalState) equal(other nonTransactionalState) bool {
 // statementStart is the name of the hidden savepoint before a statement. No SQL identifier can contain its zero byte.
 const statementStart = "\x00statement"
 
-// maxAttempts bounds how often a statement starts again for changed rows. Each attempt holds the lock of one more row.
+// maxAttempts bounds how often a statement restarts because its rows were changed concurrently. Locks are kept across restarts, so each attempt
+// holds the lock of at least one more row.
 const maxAttempts = 1000
 
-// runWithRestarts runs a statement that changes rows, by calling once. In a transaction without a snapshot (READ COMMITTED), it restarts the
-// statement if a row that it found was changed concurrently and the condition cannot be checked on that row alone. A data-modifying WITH
-// does not restart by itself, because the whole statement must read the same state.
+// runWithRestarts runs a statement that changes rows. The function once makes one attempt. Under READ COMMITTED, another attempt follows if a
+// row that the statement has found was changed concurrently, and the condition cannot be checked again on that row alone.
+//
+// A nested call, for a data-modifying WITH, leaves the restart to the outer call, because the whole statement must read the same state.
 func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 	if s.inRestartLoop {
 		return once()
@@ -57,7 +60,8 @@ func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 	tx.SavepointKeepingLocks(statementStart)
 	s.inRestartLoop = true
 	s.markEffects(statementStart)
-	// A rollback does not undo session-level advisory locks or notices, but a restarted statement would repeat them.
+	// A rollback to a savepoint does not undo session-level advisory locks or notices. They are saved here and restored before a restart, which
+	// would otherwise repeat them.
 	locks, notices := maps.Clone(s.sessionAdvisory.held), len(s.notices)
 	before := s.nonTransactionalState()
 	defer func() {
@@ -83,21 +87,22 @@ func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 			return cmp.Or[error](undo, txn.ErrChanged)
 		}
 		if undo != nil || !again {
-			return cmp.Or(undo, err) // runReplanning takes over
+			return cmp.Or(undo, err) // The plan is out of date, and runReplanning plans the statement again.
 		}
 		if err := s.changer.Rewind(); err != nil {
 			return err
 		}
 		s.moment = nil
-		if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil { // a commit releases its locks before queries see its rows
+		// A commit releases its locks before queries can see its rows. The next attempt must see them, so it waits until they are applied.
+		if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil {
 			return err
 		}
 		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}
 }
 
-// executeTopLevel is execute for a top-level statement. If it has a data-modifying WITH, that and the main statement restart together after a
-// concurrent update.
+// executeTopLevel runs a statement that is not itself a part of a WITH. If the statement has a data-modifying WITH, a concurrent update restarts
+// the WITH and the main statement together.
 func (s *frame) executeTopLevel(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	if !p.modifiesInWith {
 		return s.execute(ctx, p, args)
@@ -120,18 +125,21 @@ func modifiesInWith(st plan.Statement) bool {
 	return st.Input() != nil && plan.Modifies(st.Input())
 }
 
-// runDefinition runs a statement that may change the catalog. It plans and runs it again for as long as its plan turns out to be stale.
+// runDefinition runs DDL or TRUNCATE. If concurrent DDL has made the plan stale, it undoes the statement's effects, plans it again and retries.
 func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
 	tx, notices := s.begin(), len(s.notices)
 	tx.SavepointKeepingLocks(statementStart)
 	s.changer.Savepoint(statementStart)
-	outer := s.changer.Planned(nil) // This statement may run inside another, whose catalog is put back afterwards.
+	// This statement may run inside another DDL statement. The catalog against which that one was planned is saved here, and restored at the end.
+	outer := s.changer.Planned(nil)
 	defer func() {
 		s.changer.Planned(outer)
 		s.changer.Release(statementStart)
 		_ = tx.Release(statementStart)
 	}()
-	if _, unbound := p.plan.(*plan.Unbound); unbound && s.accessMode == sql.ReadsWrites && !s.inReadOnly() { // else execute refuses it
+	// DDL that could not be planned waits for the transactions that are defining the names in it. A read-only session or transaction skips the
+	// wait, because execute refuses the statement anyway.
+	if _, unbound := p.plan.(*plan.Unbound); unbound && s.accessMode == sql.ReadsWrites && !s.inReadOnly() {
 		if err := s.changer.AwaitDefiners(ctx, ddl.NamesIn(p.statement)); err != nil {
 			return nil, err
 		}

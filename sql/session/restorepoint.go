@@ -8,10 +8,11 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// maxPointName is PostgreSQL's limit.
+// maxPointName is the greatest length of a restore point's name in bytes, as in PostgreSQL.
 const maxPointName = 63
 
-// createRestorePoint appends an event that backups and the archive know by a name, and returns its Position.
+// createRestorePoint implements create_restore_point(name). It appends a named marker to the log, which a point-in-time restore can take as its
+// target, and returns the marker's Position.
 func (s *Session) createRestorePoint(name string) (row.Value, error) {
 	if !s.who().Super {
 		return row.Null, denied("must be superuser to call create_restore_point()")

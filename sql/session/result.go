@@ -10,21 +10,22 @@ import (
 	"github.com/miracledb/miracledb/sql"
 )
 
-// batches is a stream of rows; io.EOF ends it. A batch is valid until the next call.
+// batches is an iterator over batches of rows. Next returns io.EOF after the last batch. A batch is valid until the next call.
 type batches interface {
 	Next(ctx context.Context) ([]row.Row, error)
 	Close() error
 }
 
-// result is a running statement.
+// result is the outcome of a statement, and implements sql.Result. A statement that returns rows has columns and rows, and keeps running until
+// the rows are read or closed. A COPY also has copy. Any other statement has only its command tag.
 type result struct {
 	columns []sql.Column
 	rows    batches
 	count   int64
-	word    string // such as SELECT; the tag is then this word and the number of rows
+	word    string // the command name, such as SELECT; if tag is empty, the tag is this word and count
 	tag     string
 	copy    *sql.Copy
-	// answered is nil unless the statement is a SELECT.
+	// answered implements Answered. It is nil unless the statement is a SELECT.
 	answered func() (engine string, at log.Position)
 	// finish is called once with the statement's error, when the rows end or at Close.
 	finish func(err error)
@@ -68,7 +69,7 @@ func (r *result) end(err error) {
 	}
 }
 
-// Tag is the command tag.
+// Tag returns the command tag, such as "SELECT 3". A query's count is final only after its last row has been read.
 func (r *result) Tag() string {
 	if r.tag != "" {
 		return r.tag
@@ -76,7 +77,8 @@ func (r *result) Tag() string {
 	return r.word + " " + strconv.FormatInt(r.count, 10)
 }
 
-// Answered returns the executor of a query, and the version that it reads.
+// Answered returns the name of the executor that runs a query, as EXPLAIN shows it, and the Position of the snapshot that the query reads. The
+// Position is zero if the query reads the newest rows of tables.
 func (r *result) Answered() (engine string, at log.Position) {
 	if r.answered != nil {
 		engine, at = r.answered()
@@ -84,7 +86,7 @@ func (r *result) Answered() (engine string, at log.Position) {
 	return engine, at
 }
 
-// Copy is not nil for a COPY.
+// Copy returns the format and the callbacks of a COPY statement, and nil for any other statement.
 func (r *result) Copy() *sql.Copy { return r.copy }
 
 // Close ends the statement early.
@@ -98,7 +100,7 @@ func (r *result) Close() error {
 	return err
 }
 
-// memoryRows is the batches of rows that are already in memory.
+// memoryRows implements batches for rows that are already in memory. It returns them as one batch.
 type memoryRows struct{ batch []row.Row }
 
 func (l *memoryRows) Next(context.Context) ([]row.Row, error) {
@@ -115,7 +117,7 @@ func (l *memoryRows) Close() error { return nil }
 // command is the result of a statement that returns no rows.
 func command(tag string) *result { return &result{tag: tag} }
 
-// textResult is a result of text columns.
+// textResult returns a result whose columns all have the type text. Each element of lines is one row.
 func textResult(tag string, columns []string, lines [][]string) *result {
 	r := &result{tag: tag}
 	for _, c := range columns {

@@ -10,10 +10,11 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// spooledBatch is the size at which a batch of spooledRows ends.
+// spooledBatch is the approximate size of the batches that spooledRows.Next returns.
 const spooledBatch = limit.MiB
 
-// returningRows collects the rows of RETURNING, which the client gets only after the statement's last write. The statement must defer discard.
+// returningRows collects the rows of a RETURNING clause, which the client gets only after the statement's last write. The rows may overflow to
+// a temporary file, so the statement must defer a call of discard.
 type returningRows struct {
 	s          *frame
 	evaluators []expr.Evaluator
@@ -21,6 +22,7 @@ type returningRows struct {
 	rows       spooledRows
 }
 
+// add evaluates RETURNING for a written row and stores the outcome. It does nothing if the statement has no RETURNING.
 func (r *returningRows) add(in row.Row) error {
 	if r.evaluators == nil {
 		return nil
@@ -40,10 +42,10 @@ func (r *returningRows) add(in row.Row) error {
 	return r.rows.spool.Add(out)
 }
 
-// discard deletes the rows that no result has taken over.
+// discard frees the collected rows. It does nothing after the method result has handed them over.
 func (r *returningRows) discard() { _ = r.rows.Close() }
 
-// result returns the statement's result, which takes the rows over.
+// result returns the statement's result, which becomes the owner of the collected rows.
 func (r *returningRows) result(p *prepared, tag string) *result {
 	res := &result{tag: tag, columns: p.columns}
 	if r.evaluators != nil {
@@ -52,7 +54,7 @@ func (r *returningRows) result(p *prepared, tag string) *result {
 	return res
 }
 
-// spooledRows are the batches of a spool with count rows. The zero value has none.
+// spooledRows implements batches for the count rows of a spool, a row buffer that overflows to disk. The zero value has no rows.
 type spooledRows struct {
 	spool       *exec.Spool
 	count, next int64

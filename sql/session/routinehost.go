@@ -30,17 +30,17 @@ import (
 // host is the session as one running routine sees it. It implements routine.Session.
 type host struct {
 	environment
-	// readOnly is set for a function that is not volatile, and mayCommit where COMMIT and ROLLBACK are allowed.
+	// readOnly is set if the routine is STABLE or IMMUTABLE. mayCommit is set if it may run COMMIT and ROLLBACK.
 	readOnly, mayCommit bool
 	// restore has the functions that undo what Enter has done to the session.
 	restore []func()
-	// pinned are the cursors of running loops, which stay open across a COMMIT in the loop's body.
+	// pinned are the cursors of the routine's running FOR loops, which stay open across a COMMIT in the loop's body.
 	pinned []*cursor
 }
 
 var _ routine.Session = (*host)(nil)
 
-// Host implements routine.Env.
+// Host implements routine.Env. It returns the host through which an expression calls user-defined functions in this session.
 func (e *environment) Host() routine.Host { return &host{environment: *e} }
 
 func (h *host) Stack() *routine.Stack { return h.s.routineStack() }
@@ -53,8 +53,9 @@ func (s *Session) routineStack() *routine.Stack {
 	return stack
 }
 
-// Enter begins a call, and returns the host of its body with the routine's current definition. It applies SECURITY DEFINER and the routine's
-// SET clauses, which Leave undoes. A sealed routine, which computes from its arguments alone, gets a host without a session.
+// Enter begins the call of a routine. It returns a host for the routine's body, and the routine's current definition. It applies SECURITY
+// DEFINER and the routine's SET clauses, which Leave undoes. The argument sealed asks for a host without access to the session, which is granted
+// if the routine computes from its arguments alone.
 func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catalog.Routine, error) {
 	s, r := h.s, called
 	if snap := s.snapshot(); r.ID != 0 {
@@ -87,10 +88,12 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 	return callee, r, nil
 }
 
+// actAs makes the session act as the role definer, as in a SECURITY DEFINER function. Zero returns to the session's own role.
 func (s *Session) actAs(definer uint32) { s.routines.definer, s.identity.current = definer, nil }
 
+// Leave ends the call that Enter has begun.
 func (h *host) Leave() {
-	if h.pinned != nil { // an error has left their loops
+	if h.pinned != nil { // An error may have ended a FOR loop without closing its cursor.
 		h.s.closeCursors(func(c *cursor) bool { return slices.Contains(h.pinned, c) })
 	}
 	for _, restore := range slices.Backward(h.restore) {
@@ -98,6 +101,7 @@ func (h *host) Leave() {
 	}
 }
 
+// Refresh updates ctx with the session's current settings, and returns the cache of routine plans that is valid for the session's state.
 func (h *host) Refresh(ctx *expr.Ctx) *routine.Scope {
 	s := h.s
 	ctx.Dates, ctx.Style = s.settings.Style()
@@ -125,6 +129,7 @@ func (h *host) Type(name *routine.TypeName) (routine.Type, error) {
 	return t, err
 }
 
+// Prepare plans a statement in the body of a routine, and refuses one that the routine may not run.
 func (h *host) Prepare(st *parse.Statement, vars *routine.Variables) (routine.Statement, error) {
 	if err := h.s.changer.Refresh(); err != nil {
 		return nil, err
@@ -148,15 +153,16 @@ func (h *host) Prepare(st *parse.Statement, vars *routine.Variables) (routine.St
 			return nil, err
 		}
 	}
-	return p, h.s.checkAllowed(p.plan) // an expression is evaluated without a further check
+	return p, h.s.checkAllowed(p.plan) // The check is needed here, because a simple expression is evaluated without frame.execute.
 }
 
+// Control wraps the plan of a FETCH or CLOSE, which has no SQL text, as a statement for Run.
 func (h *host) Control(st plan.Statement) routine.Statement {
 	return &prepared{plan: st, columns: h.s.resultColumns(st)}
 }
 
-// Run runs a statement of a routine, passes its rows to each, and returns how many rows it has returned or changed. interleaved says that
-// each is the body of a loop, which runs further statements.
+// Run runs a statement of a routine, calls the function each with every row, and returns how many rows the statement has returned or changed.
+// interleaved is set if that function is the body of a loop, and so runs further statements between the rows.
 func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, each func(row.Row) error) (n int64, err error) {
 	ctx := h.s.statementContext()
 	r, err := h.start(ctx, st.(*prepared), args)
@@ -188,10 +194,10 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	return n, nil
 }
 
-// start runs a statement up to its first row.
+// start begins a statement of a routine, and returns its result, whose rows have not been read yet.
 func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	s := h.s
-	if p.statement == nil { // It is a FETCH or CLOSE from Control.
+	if p.statement == nil { // Only the FETCH and CLOSE statements that Control returns have no SQL text.
 		return s.newFrame().execute(ctx, p, nil)
 	}
 	if err := h.fixMoment(ctx); err != nil {
@@ -221,7 +227,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	return r, nil
 }
 
-// fixMoment fixes one state of the database for all queries of a function that is not volatile, unless its caller has fixed one.
+// fixMoment takes the snapshot that all queries of a STABLE or IMMUTABLE function read, unless the function has inherited one from its caller.
 func (h *host) fixMoment(ctx context.Context) (err error) {
 	if !h.readOnly || h.moment.Open() {
 		return nil
@@ -250,6 +256,7 @@ func (h *host) checkNotInUse(st plan.Statement, defined int) error {
 // exceptionBlock is the name of the hidden savepoint of a block with EXCEPTION. No SQL identifier can contain its zero byte.
 const exceptionBlock = "\x00exception"
 
+// Try runs body, which is a block with an EXCEPTION clause, inside a savepoint. undone reports that body has failed and has been rolled back.
 func (h *host) Try(body func() error) (undone bool, _ error) {
 	control := func(kind plan.TransactionKind) error {
 		_, err := h.s.savepoint(&plan.Transaction{Kind: kind, Name: exceptionBlock})
@@ -267,6 +274,7 @@ func (h *host) Try(body func() error) (undone bool, _ error) {
 	return undone, cmp.Or(err, controlErr)
 }
 
+// Open runs a DECLARE for a routine, and returns the cursor's name. If name is "", it generates one.
 func (h *host) Open(name string, declare routine.Statement, args []row.Value) (string, error) {
 	if len(h.s.cursors) >= maxPrepared {
 		return "", errs.SQL(codes.InsufficientResources, "more than %d open cursors", maxPrepared)
@@ -301,8 +309,8 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	return name, err
 }
 
-// Pin keeps the cursor of a FOR loop open across COMMIT, by making it WITH HOLD until Leave. It forgets the pinned cursors that have been
-// closed.
+// Pin keeps the cursor of a FOR loop open across a COMMIT, by making it WITH HOLD until Leave closes it. It also removes the cursors that have
+// been closed from h.pinned.
 func (h *host) Pin(name string) {
 	if c := h.s.cursors[name]; h.mayCommit {
 		h.pinned = append(slices.DeleteFunc(h.pinned, func(old *cursor) bool { return h.s.cursors[old.st.Name] != old }), c)
@@ -310,6 +318,7 @@ func (h *host) Pin(name string) {
 	}
 }
 
+// EndTransaction implements COMMIT and ROLLBACK in a procedure, and begins the next transaction. chain is set for AND CHAIN.
 func (h *host) EndTransaction(commit, chain bool) (err error) {
 	s := h.s
 	if !h.mayCommit {
@@ -332,7 +341,8 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	} else {
 		s.endTx(false)
 	}
-	s.running.Lock() // a long commit registers itself as the running statement
+	// The commit may have registered itself as the running statement and then cleared that registration, so the procedure's is restored.
+	s.running.Lock()
 	s.running.ctx, s.running.cancel, s.running.activity = ctx, cancel, seen
 	s.running.Unlock()
 	s.begin()
@@ -342,7 +352,8 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	return err
 }
 
-// maxNotices bounds the notices that wait for the end of a statement. Each counts with noticeOverhead bytes beside its texts.
+// maxNotices bounds the size of the notices that routines raise during one statement, which are buffered until it ends. Each notice counts as
+// the length of its texts plus noticeOverhead bytes.
 const (
 	maxNotices     = 16 * limit.MiB
 	noticeOverhead = 128
@@ -364,7 +375,7 @@ func (h *host) Notice(n sql.Notice) {
 	}
 }
 
-// cursorName resolves the name after WHERE CURRENT OF, which in a routine may be a variable's.
+// cursorName resolves the name after WHERE CURRENT OF. In a routine it may name a refcursor variable, whose value is then the cursor's name.
 func (p *prepared) cursorName(name string, args []row.Value) string {
 	if p.variables != nil {
 		if v, _ := p.variables.Lookup([]string{name}); v != nil && v.Typ.OID == row.RefCursor && v.N <= len(args) {

@@ -16,33 +16,39 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file has the session's state for routines, which are users' functions, procedures and triggers. It also runs the statements that may call
+// routines. routinehost.go runs the statements inside a routine.
+
 // routines is the session's state for users' functions, procedures and triggers.
 type routines struct {
 	stack routine.Stack
-	// scopes caches the plans of routines that were made for catalog. last is the most recently used entry.
+	// scopes caches the plans of routines, separately for each role, search path and relevant settings. All were made for the snapshot in the field
+	// catalog. last is the most recently used entry.
 	catalog *catalog.Snapshot
 	scopes  map[scopeKey]*routineScope
 	last    *routineScope
-	// caller is the host of the routine whose statement is starting, or nil.
+	// caller is the routine to which the statement that is starting belongs. It is nil for a statement of the client.
 	caller *host
-	// onPrepare, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query learns through it
-	// what its functions read.
+	// onPrepare, unless it is nil, is called with each statement that a routine prepares, and may refuse it. A live query sets it to learn which
+	// relations its functions read.
 	onPrepare func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32
-	// loops are the running loops whose bodies may end the transaction.
+	// loops are the running PL/pgSQL FOR loops whose bodies may run COMMIT or ROLLBACK.
 	loops []*loopRows
-	// writingLoops counts the running loops over statements that change rows.
+	// writingLoops counts the running FOR loops over a statement that changes rows, such as UPDATE ... RETURNING. COMMIT is refused inside them.
 	writingLoops int
-	// writeTargets are the relations that running statements change, and writes counts the statements of routines that have changed rows.
+	// writeTargets are the relations that the running statements change, which a routine may therefore not alter or truncate. writes counts the
+	// statements in routines that have changed rows, so that an outer statement can tell whether a function has written meanwhile.
 	writeTargets []*catalog.Relation
 	writes       int
 	triggerDepth int64
-	// portals numbers the cursors that routines open without a name. noticeBytes is the size of their notices that are not sent yet.
+	// portals counts the cursors that routines have opened without a name, to generate unique names. noticeBytes is the size of the notices that
+	// routines have raised and the client has not been sent yet.
 	portals, noticeBytes int
 }
 
-// scopeKey is what plans depend on besides the catalog.
+// scopeKey has everything besides the catalog on which the plans of a routine depend.
 type scopeKey struct {
 	who            *auth.Subject
 	path, literals string
@@ -60,7 +66,7 @@ const maxScopes = 16
 
 func (s *Session) inRoutine() bool { return s.routines.stack.Depth() > 0 }
 
-// statementTime is statement_timestamp(). The statements of routines have that of the client's statement.
+// statementTime returns the value of statement_timestamp(). Inside a routine, that is the start time of the client's statement.
 func (s *Session) statementTime() time.Time {
 	if s.inRoutine() {
 		return s.routines.stack.StatementTime()
@@ -68,6 +74,7 @@ func (s *Session) statementTime() time.Time {
 	return s.db.o.Clock.Now()
 }
 
+// routineScope returns the cache of routine plans and compiled triggers for the session's current catalog, role and settings.
 func (s *Session) routineScope() *routineScope {
 	r, id := &s.routines, s.identify()
 	key := scopeKey{id.planningRole(), id.pathText, s.parsedSettings().literals, id.rowSecurityOff}
@@ -87,8 +94,8 @@ func (s *Session) routineScope() *routineScope {
 func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	f := s.newFrame()
 	f.triggers = &triggerRunner{s: s}
-	// Stable functions must read the state in which their statement began. A statement of a routine may inherit that state from the routine,
-	// and any other fixes its own.
+	// Stable functions must read the database as it was when their statement began. A statement in a routine may inherit such a snapshot from the
+	// routine. Any other statement takes its own, and releases it when it ends.
 	var own *route.Moment
 	if h := s.routines.caller; h != nil {
 		f.nested, f.moment = h.nested, h.moment
@@ -103,7 +110,7 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	if _, selects := p.plan.(*plan.Select); selects && p.plan.ReadOnly() && !p.modifiesInWith {
 		f.reads.ReadAt(moment)
 	} else if _, modifies := p.plan.(plan.Modification); modifies {
-		s.begin() // so that defaults and triggers have one now()
+		s.begin() // The transaction starts here, so that defaults and triggers get the same value of now().
 	}
 	r, err = f.run(ctx, p, args)
 	s.routines.writeTargets = s.routines.writeTargets[:outer]
@@ -116,14 +123,14 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	return r, err
 }
 
-// endRoutines releases the statement's triggers, and own, the state of the database that it has fixed for its stable functions, which may
-// be nil.
+// endRoutines frees the statement's trigger state, and closes own. That is the snapshot which the statement has taken for its stable functions,
+// or nil.
 func (s *frame) endRoutines(own *route.Moment) {
 	s.triggers.reset()
 	own.Close()
 }
 
-// callProcedure is CALL and DO.
+// callProcedure implements CALL and DO.
 func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*result, error) {
 	call, err := expr.Compile(st.Procedure)
 	if err != nil {
@@ -142,5 +149,5 @@ func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*re
 	return &result{tag: st.Tag(), columns: p.columns, rows: &memoryRows{[]row.Row{v.List()}}}, nil
 }
 
-// Plan implements routine.Statement.
+// Plan implements routine.Statement. It returns the statement's bound plan.
 func (p *prepared) Plan() plan.Statement { return p.plan }

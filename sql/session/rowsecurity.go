@@ -17,7 +17,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// rowPolicy is what row security demands of a written row, compiled. A condition with a subquery is a query over the one row.
+// This file checks written rows against row security policies, and keeps error messages from revealing rows that a role may not read.
+
+// rowPolicy is a compiled row security check for a written row. A condition with a subquery is compiled into query, which takes the row as its
+// parameters and returns a row if the check passes. Any other condition is compiled into holds.
 type rowPolicy struct {
 	plan.RowPolicy
 	holds expr.Predicate
@@ -40,7 +43,7 @@ func (s *Session) compilePolicies(rel *catalog.Relation, list []plan.RowPolicy) 
 	return out, nil
 }
 
-// The values of the argument existing of checkPolicies.
+// These constants name the values of the last argument of checkPolicies, which says whether the row is new or was found by ON CONFLICT.
 const (
 	forNewRow      = false
 	forExistingRow = true
@@ -94,7 +97,8 @@ func (s *frame) returnsRow(ctx context.Context, r *route.Route, args row.Row) (b
 	return len(batch) > 0, errors.Join(err, rs.Close())
 }
 
-// changesOnWrite reports whether generated columns or BEFORE triggers may still change a row while it is written. Policies are then checked afterwards.
+// changesOnWrite reports whether generated columns or BEFORE triggers may still change a row while it is written. Row security must check the
+// final row, so it then runs after the write.
 func changesOnWrite(rel *catalog.Relation) bool {
 	return slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Generated != "" }) || rel.HasTrigger(catalog.Before, catalog.OnInsert|catalog.OnUpdate)
 }

@@ -31,11 +31,12 @@ import (
 // Session is the state of one client's connection, and implements sql.Session. Its fields belong to the goroutine that runs its statements.
 // Other goroutines cancel a statement and read pg_stat_activity through running, which has a mutex.
 type Session struct {
-	// replicates is set for the session through which a CREATE SUBSCRIPTION writes (Replica).
+	// replicates is set for the session through which a logical replication subscription (CREATE SUBSCRIPTION) writes its rows. See Replica.
 	replicates bool
-	// starting is set for the session of Database.Start. It backfills no view: there is no version yet, and a failing view must not stop the start.
+	// starting is set for the server's own sessions during startup. Their commits skip the backfill of materialized views, because the stores
+	// cannot be queried yet, and a failing view must not stop the startup.
 	starting bool
-	// hasClaims is set for the session of an identity provider's user: see claims.go.
+	// hasClaims is set if the user has logged in with a JWT of an identity provider. claims.go restricts what such a session may do.
 	hasClaims bool
 
 	db              *Database
@@ -50,29 +51,30 @@ type Session struct {
 	cachedSettings  cachedSettings
 	notices         []sql.Notice
 	closeConnection func(error)  // closes the client's connection; nil if there is none
-	onWait          func() error // see sql.Options.Waiting
+	onWait          func() error // onWait is called before a statement waits for further rows of changes(). It may be nil.
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
-	// reader runs the session's queries, and changer its definitions.
+	// reader runs the session's queries, and changer runs its DDL statements.
 	reader  *route.Reader
 	changer *schemachange.Changer
-	// writeSettings are built at the first write, and shared by all transactions of the session.
+	// writeSettings has the callbacks through which sql/write reaches the session. It is built at the first write, and all later transactions
+	// of the session reuse it.
 	writeSettings write.Settings
 
 	transaction
-	inMultiStatement bool // the statements up to the next Sync came as one text
+	inMultiStatement bool // set while the statements of one multi-statement query text run; Sync clears it
 	notifyState      notifyState
 	temporaries      temporaries
 	routines         routines
 
 	// sessionAdvisory and txAdvisory are the advisory locks of the session and of its transaction.
 	sessionAdvisory, txAdvisory advisoryLocks
-	// lockOwner represents the session in lock waits. The transaction and both sets of advisory locks hold their locks for it.
+	// lockOwner identifies the session in lock waits and deadlock detection. It owns the locks of the transaction, and the advisory locks.
 	lockOwner *txn.LockOwner
 
 	statements     map[string]namedStatement
-	preparations   int // counts PREPARE and DEALLOCATE
+	preparations   int // counts the statements that were prepared, and the DEALLOCATEs; no rollback undoes those
 	cursors        map[string]*cursor
 	sequenceValues sequenceValues
 
@@ -144,17 +146,19 @@ func (s *Session) warn(state codes.Code, format string, args ...any) {
 // Location is the session's time zone.
 func (s *Session) Location() *time.Location { return s.parsedSettings().Location }
 
-// cachedSettings caches the settings that every statement needs, in parsed form. generation is that of the settings from which it was computed.
+// cachedSettings caches the settings that every statement needs, in parsed form. The cache is valid while generation equals
+// settings.Session.Generation, which changes whenever a setting does.
 type cachedSettings struct {
 	generation int
 	route.Modes
 	// readOnly and deferrable are the default modes of transactions.
 	readOnly, deferrable bool
-	// literals is a text of the settings that affect how literals are parsed. A cached plan is checked against it.
+	// literals joins the settings that affect how literals are parsed: TimeZone, DateStyle and IntervalStyle. A cached plan that depends on
+	// them is reused only if it was made with the same value.
 	literals string
 	// slowThreshold is log_min_duration_statement. If it is negative, nothing is logged.
 	slowThreshold time.Duration
-	// The timeouts are 0 for none.
+	// A timeout of 0 is disabled.
 	statementTimeout, lockTimeout, idleTimeout, idleInTxTimeout time.Duration
 	application, isolation                                      string
 }
@@ -188,7 +192,7 @@ func (s *Session) parsedSettings() *cachedSettings {
 	return &s.cachedSettings
 }
 
-// Close rolls back what is open.
+// Close ends the session. It rolls back the open transaction, and releases the session's cursors, locks and temporary objects.
 func (s *Session) Close() error {
 	s.interrupt(errs.SQL(codes.AdminShutdown, "the connection was closed"))
 	s.endTx(false)
@@ -199,7 +203,7 @@ func (s *Session) Close() error {
 	return s.dropTemporary()
 }
 
-// interrupt ends the running statement with err.
+// interrupt cancels the running statement, if there is one, with err as the cause.
 func (s *Session) interrupt(err error) {
 	s.running.Lock()
 	defer s.running.Unlock()
@@ -261,7 +265,9 @@ func (s *Session) activity() pgcatalog.Activity {
 	return a
 }
 
-// snapshot is the catalog that the next statement sees.
+// snapshot returns the catalog that the next statement sees. That is the catalog with the transaction's uncommitted DDL, if there is any. A
+// session that is fixed to one state of the database (route.Reader.Fix) sees the catalog of that state. Any other session sees the newest
+// committed catalog with its own temporary objects.
 func (s *Session) snapshot() *catalog.Snapshot {
 	if own := s.changer.Catalog(); own != nil {
 		return own
@@ -272,7 +278,7 @@ func (s *Session) snapshot() *catalog.Snapshot {
 	return s.temporaries.overlay(s.db.o.Catalog.Current().In(s.database))
 }
 
-// Sync ends the implicit transaction.
+// Sync commits the implicit transaction, as the Sync message of PostgreSQL's protocol does. An explicit transaction block stays open.
 func (s *Session) Sync(ctx context.Context) error {
 	s.inMultiStatement = false
 	switch {
@@ -297,7 +303,7 @@ func (s *Session) Sync(ctx context.Context) error {
 }
 
 // commit ends the transaction. A failed transaction, or one of a read-only or dry-run session, is rolled back, and that is not an error.
-// Otherwise nil means that the writes are durable, and that this session's later statements see them.
+// Otherwise a nil error means that the writes are durable, and that this session's later statements see them.
 //
 // It runs the deferred triggers and constraint checks, computes new materialized views and indexes, commits changes of roles, and appends the
 // transaction to the log. Temporary tables and notifications take effect only after that append. Finally it waits until the new relations can
@@ -357,11 +363,11 @@ func (s *Session) commit(ctx context.Context) error {
 		err = partialCommitError()
 	}
 	err = s.clientError(watched, err)
-	if err != nil && !errs.Is(err, errs.Unknown) { // If the outcome is unknown, the commit may take effect, and its roles must stay.
+	if err != nil && !errs.Is(err, errs.Unknown) { // If the outcome is unknown, the commit may still take effect, so its changes of roles must stay.
 		undo()
 	}
 	if err == nil {
-		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero() // An append raises the read position below, so endTx need not.
+		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero() // A commit with a Position advances the read position below, so endTx need not.
 		err = s.keepTemporary(temporary)
 		s.runNotifyCommands()
 	}
@@ -382,7 +388,8 @@ func (s *Session) commit(ctx context.Context) error {
 	return s.awaitDefined(watched, awaited, pos)
 }
 
-// commitNeedsActivity reports whether a commit is large, or may wait while no running statement lets the client cancel it.
+// commitNeedsActivity reports whether a commit must be registered as a running statement (beginActivity), so that the client can cancel it.
+// That is the case for a large commit, and for a commit that may wait while no statement is registered.
 func (s *Session) commitNeedsActivity(tx *txn.Tx) bool {
 	if tx.Large() {
 		return true
@@ -391,7 +398,7 @@ func (s *Session) commitNeedsActivity(tx *txn.Tx) bool {
 	return mayWait && !s.isStatementRunning()
 }
 
-// runDeferredChecks runs the triggers and constraint checks that have waited for the commit.
+// runDeferredChecks runs the deferred triggers and checks the deferred constraints, before a commit.
 func (s *Session) runDeferredChecks(ctx context.Context) error {
 	if s.writes == nil {
 		return nil
@@ -405,7 +412,8 @@ func (s *Session) runDeferredChecks(ctx context.Context) error {
 	return s.admin.CheckUndone(ctx)
 }
 
-// completeChanges does what the statements of a transaction have left to its commit.
+// completeChanges does the work that a transaction's statements have postponed until its commit. For example, it reads the cursors WITH HOLD
+// to their ends, deletes the rows of truncated tables, and runs the last checks of the DDL.
 func (s *Session) completeChanges(ctx context.Context) error {
 	if len(s.cursors) > 0 {
 		if err := s.holdCursors(ctx); err != nil {
@@ -415,7 +423,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.deleteTruncated(ctx); err != nil {
 		return err
 	}
-	s.lockOwner.SetWorking(true) // deleteTruncated may have reset this.
+	s.lockOwner.SetWorking(true) // deleteTruncated may have marked the session as idle, but the commit continues.
 	if err := s.checkMailboxes(); err != nil {
 		return err
 	}
@@ -442,7 +450,9 @@ func (s *Session) endTx(committed bool) {
 	if s.tx != nil && !committed {
 		s.tx.Rollback()
 	}
-	if s.hasTriedWrites { // A client whose retried INSERT has found its row in the table expects that row in the views too.
+	// A write that has appended nothing may still have seen the newest rows, as a retried INSERT does that fails on a duplicate key. The client
+	// expects to find those rows in materialized views too, so its later reads must wait for the current end of the log.
+	if s.hasTriedWrites {
 		s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	}
 	s.transaction = transaction{}
@@ -476,14 +486,14 @@ func (s *Session) fail() {
 	}
 }
 
-// Fail implements sql.Session.
+// Fail implements sql.Session. It fails the transaction after an error that may have come from the protocol instead of a statement.
 func (s *Session) Fail() {
 	if !s.failed {
 		s.fail()
 	}
 }
 
-// Savepoints implements sql.Session.
+// Savepoints implements sql.Session. It returns the number of savepoints in the open transaction.
 func (s *Session) Savepoints() int {
 	if s.tx == nil {
 		return 0
@@ -493,7 +503,7 @@ func (s *Session) Savepoints() int {
 
 func lower(name string) string { return strings.ToLower(name) }
 
-// expression returns the context in which expressions are evaluated.
+// expression returns a context for evaluating expressions in this session, with args as the values of their parameters.
 func (s *Session) expression(args []row.Value) *expr.Ctx {
 	return s.expressionIn(args, &environment{s: s})
 }

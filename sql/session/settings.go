@@ -15,7 +15,10 @@ import (
 	"github.com/miracledb/miracledb/sql/settings"
 )
 
-// set is SET and RESET.
+// This file implements SET, RESET and SHOW for a session. sql/settings stores the values, and this file adds the privilege checks and the
+// settings that are not stored there, such as the modes of the transaction.
+
+// set implements SET and RESET. A statement without a name is RESET ALL.
 func (s *Session) set(st *plan.Set) error {
 	if st.Name == "" {
 		s.settings.ResetAll()
@@ -34,7 +37,8 @@ func (s *Session) set(st *plan.Set) error {
 
 // setOne changes one setting, for SET and for set_config.
 func (s *Session) setOne(st *plan.Set) (err error) {
-	// Without BEGIN, such a change lasts for the implicit transaction, which may have further statements.
+	// SET LOCAL and a transaction mode, such as transaction_isolation, last until the transaction ends. Without BEGIN that is the implicit
+	// transaction, which may have further statements, so it is started here.
 	_, isMode := s.transactionMode(st.Name)
 	if isMode || st.Local {
 		s.begin()
@@ -65,7 +69,7 @@ func (s *Session) setOne(st *plan.Set) (err error) {
 	return s.putSetting("role", "none", st)
 }
 
-// putSetting sets or resets a setting, as st does.
+// putSetting sets the setting name to value, or resets it if st is a RESET or SET ... TO DEFAULT. The change is local if st is SET LOCAL.
 func (s *Session) putSetting(name, value string, st *plan.Set) error {
 	if st.Default {
 		return s.settings.Default(name, st.Local)
@@ -73,7 +77,7 @@ func (s *Session) putSetting(name, value string, st *plan.Set) error {
 	return s.settings.Set(name, value, st.Local)
 }
 
-// show is SHOW.
+// show implements SHOW.
 func (s *Session) show(st *plan.Show) (*result, error) {
 	if strings.EqualFold(st.Name, "all") {
 		var lines [][]string
@@ -92,7 +96,8 @@ func (s *Session) show(st *plan.Show) (*result, error) {
 	v, ok := s.Setting(name)
 	if !ok {
 		e := errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", st.Name)
-		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources", "sinks", "queries"}, name) { // as other databases list them
+		// Other databases list their objects with statements such as SHOW TABLES, so these names get a hint.
+		if slices.Contains([]string{"tables", "streams", "views", "topics", "sources", "sinks", "queries"}, name) {
 			return nil, e.WithHint("%s", parse.ListingHint)
 		}
 		return nil, e
@@ -133,7 +138,7 @@ func (s *Session) Format() row.Format {
 	return row.Format{Location: s.Location(), Objects: s, Dates: dates, Style: style}
 }
 
-// Bind implements sql.Session.
+// Bind implements sql.Session. It returns t with the enum definitions that the session's next statement sees. Other types are returned unchanged.
 func (s *Session) Bind(t row.Type) row.Type {
 	if t.EnumOID() == 0 && t.Composite() == 0 {
 		return t

@@ -10,9 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// prepareShaped plans a statement that has a shape: its text with the integer literals replaced by parameters (parse.Shape). Statements that
-// differ only in those literals share the cached plan of the shape, provided that no value could lead to a better plan. Otherwise, and after
-// any error, the statement is planned from its own text.
+// prepareShaped lets statements that differ only in integer literals share one cached plan. The parser gives such a statement a shape
+// (parse.Shape), which is its text with those literals replaced by parameters. The plan of the shape is used if no value of the literals could
+// lead to a better plan. Otherwise, and after any error, the statement is planned from its own text.
 func (s *Session) prepareShaped(ctx context.Context, st *parse.Statement, types []row.Type) (*prepared, error) {
 	if len(types) == 0 {
 		shared, err := s.prepare(ctx, st.Shape.Statement, slices.Repeat([]row.Type{row.T(row.Int4)}, len(st.Args)))
@@ -31,9 +31,9 @@ func (s *Session) prepareShaped(ctx context.Context, st *parse.Statement, types 
 	return s.prepare(ctx, list[0], types)
 }
 
-// sameForAllValues reports whether one plan suits all values of a shape's literals: the statement inserts a row, or finds its row by primary
-// key. An UPDATE must also assign only to columns that take any integer, since a constant that does not fit may be an error even if no row
-// is found.
+// sameForAllValues reports whether one plan suits all values of the integer literals that a statement's shape has replaced by parameters. That
+// is so if the statement is an INSERT, or finds its row by an integer primary key. An UPDATE must also assign only to int4 and int8 columns,
+// because a constant that does not fit its column may be an error even if no row is found.
 func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
 	switch st := st.(type) {
 	case *plan.Insert:
@@ -64,7 +64,8 @@ func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
 	})
 }
 
-// resolveShared returns the plan to run and its arguments. If p shares a plan in which parameters replace its literals, those are the literals.
+// resolveShared returns the plan to run and its arguments. If p uses a shared plan in which parameters replace its integer literals, it returns
+// that plan and the literals' values. Otherwise it returns p and args.
 func (p *prepared) resolveShared(args []row.Value) (*prepared, []row.Value) {
 	if p.shared != nil {
 		return p.shared, p.args

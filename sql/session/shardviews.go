@@ -17,17 +17,19 @@ import (
 )
 
 // In a sharded cluster, each node maintains a view over sharded streams for its own shard only. This file collects the state of such views
-// from all shards, for the system catalogs. It also waits for the exchange: the later commit by which the shards' partial results reach a
-// view that merges them. A fault is a row on which a view's query fails.
+// from all shards, for the system catalogs. That state includes faults, which are the rows on which a view's query fails.
+//
+// Some views merge the partial results of all shards. Those results reach the view through a later commit, which is called the exchange. This
+// file also has the waits for that commit.
 
 const (
-	// shardStatusTimeout is how long a query of the views' status waits for the other shards.
+	// shardStatusTimeout is how long a query of the system catalogs waits for the other shards to report the status of their views.
 	shardStatusTimeout = 5 * time.Second
-	// statusLag is the lag from which such a query shows a view's earlier state instead of waiting for the view.
+	// statusLag is how far a view may lag before a status query stops waiting for it to catch up, and shows its earlier state instead.
 	statusLag = 2 * time.Second
 )
 
-// askShards returns the state of the views in all shards. Without an answer it warns once, and returns nil.
+// askShards returns the status of the materialized views, combined over all shards. If the shards do not answer, it warns once and returns nil.
 func (e *environment) askShards(request dist.StatusRequest) (all map[delta.RelationID]dist.ViewStatus) {
 	if e.shardsErr != nil {
 		return nil
@@ -49,7 +51,8 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 	return all
 }
 
-// addShardStatus gives each view the faults and late rows of all shards, and the worst of their states and lags.
+// addShardStatus extends this node's status of each view in list to the whole cluster. It adds up the failing rows (faults) and late rows of all
+// shards, and takes the greatest lag and any failure of a shard.
 func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Status) {
 	ask := sync.OnceValue(func() map[delta.RelationID]dist.ViewStatus { return e.askShards(dist.StatusRequest{}) })
 	for i := range list {
@@ -79,7 +82,8 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 	}
 }
 
-// withShardFaults returns the first faults of a view in all shards. own are those that this node has under the view's id.
+// withShardFaults returns the rows on which a view's query fails, from all shards. own are the failing rows that this node has stored for the
+// view, and the argument most limits the length of the result.
 func (e *environment) withShardFaults(view *catalog.Relation, own []version.Fault, most int) []version.Fault {
 	relations := e.s.snapshot().InShards(view)
 	if relations == nil {
@@ -95,8 +99,8 @@ func (e *environment) withShardFaults(view *catalog.Relation, own []version.Faul
 	return own[:min(len(own), most)]
 }
 
-// awaitStages waits until the views that a commit has defined have the results of the shards. The commit stays valid even if those results
-// do not arrive, and readers of the views then get the reason.
+// awaitStages waits, after a commit in a sharded cluster, until its new materialized views have received the partial results of all shards.
+// Errors are ignored, because the commit stays valid without those results, and a query of such a view then reports the reason.
 func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at log.Position) {
 	for _, r := range defined {
 		if rel, ok := s.db.o.Catalog.Current().ByID(r.ID); ok && rel.Exchanged() && !s.starting {
@@ -109,8 +113,8 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 	}
 }
 
-// awaitExchanged waits until the stored rows of some relations reflect all input that this node knows of. A view that merges the results of
-// shards gets its input only by a later commit.
+// awaitExchanged waits until the stored rows of the given relations reflect all input that this node knows of. The wait is needed only in a
+// sharded cluster, where a view that merges the shards' partial results receives them through a later commit.
 func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Relation) error {
 	o := &s.db.o
 	if o.Frozen || o.Catalog.Current().ExchangedSources(relations...) == nil {
@@ -120,9 +124,9 @@ func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Rela
 	return err
 }
 
-// awaitResumed waits while a source of a new view lacks the results of the other shards, because an earlier release has paused their
-// exchange. Without the wait, a view that never revises its rows, such as one with lookup(), would keep what it computes from incomplete
-// input.
+// awaitResumed delays the backfill of a new view while one of its sources lacks the partial results of the other shards. That happens if an
+// earlier release has paused the transfer of those results. Without the wait, a view that never revises its rows, such as one that calls
+// lookup(), would keep what it computes from incomplete input.
 func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation) error {
 	if dist.FindPaused(s.db.o.Catalog.Current(), s.db.o.Tables, sources...) == nil {
 		return nil
@@ -130,7 +134,8 @@ func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation)
 	return s.awaitExchanged(ctx, sources...)
 }
 
-// committedSources returns the committed definitions of the relations that a view of a transaction's catalog is computed from.
+// committedSources returns the relations that a view reads, directly or indirectly, as they are defined in the catalog committed. The view itself
+// is defined in snap, the transaction's catalog. Relations that the transaction has created are left out.
 func committedSources(snap, committed *catalog.Snapshot, view *catalog.Relation) (sources []*catalog.Relation) {
 	for _, source := range snap.WithSources(view)[1:] {
 		if rel, ok := committed.ByID(source.ID); ok {

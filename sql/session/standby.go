@@ -24,16 +24,17 @@ import (
 
 // Replication connects the sessions of a node with the other copies of its log.
 type Replication interface {
-	// Leader is the member that takes writes; its id is 0 while none is known.
+	// Leader returns the cluster member that accepts writes. Its id is 0 while no leader is known.
 	Leader() log.Member
-	// Confirm waits until the tables' heap has every append that any member acknowledged before the call. It may fail with errs.Unavailable.
+	// Confirm waits until this node's tables have every append that any member acknowledged before the call. It may fail with errs.Unavailable.
 	Confirm(context.Context) error
-	// Age returns the time since the heap was last known to have every append.
+	// Age returns the replication lag: the time since this node's tables were last known to have every acknowledged append.
 	Age() time.Duration
-	// MayQuery fails while the node's roles and passwords may be out of date, unless the user is a superuser and the cluster has lost its
-	// majority. Errors: Unavailable.
+	// MayQuery fails with errs.Unavailable while the node's copy of the roles and passwords may be out of date. A superuser is exempt if the
+	// cluster has lost its majority.
 	MayQuery(user string) error
-	// Replayed returns the Position of the tables' heap, and the time of its commit, which is zero if it is not known.
+	// Replayed returns the Position up to which this node's tables have applied the log, and the commit time of that append. The time is zero if it
+	// is not known.
 	Replayed() (log.Position, time.Time)
 	// Standbys lists the other members that are reachable.
 	Standbys() []pgcatalog.Standby
@@ -41,13 +42,13 @@ type Replication interface {
 	Remedy(alone string) string
 }
 
-// UnknownAge is the age of a node that has not caught up with a leader since it started.
+// UnknownAge is the replication lag that a node reports if it has not caught up with a leader since it started.
 const UnknownAge = (1<<31 - 1) * time.Millisecond
 
-// ageSetting is computed when it is read.
+// ageSetting is the name of the setting that shows a follower's replication lag. Its value is computed each time it is read.
 const ageSetting = "miracledb.age"
 
-// age is 0 on a leader.
+// age returns the replication lag of a follower, and 0 on a leader.
 func (d *Database) age() time.Duration {
 	if !d.o.Standby {
 		return 0
@@ -57,7 +58,8 @@ func (d *Database) age() time.Duration {
 
 func (d *Database) ageInMilliseconds() string { return strconv.FormatInt(d.age().Milliseconds(), 10) }
 
-// refuseOnStandby returns PostgreSQL's error for what only the leader does, and nil on the leader.
+// refuseOnStandby returns PostgreSQL's "cannot execute ... during recovery" error on a follower, and nil on the leader. The argument names the
+// refused operation.
 func (d *Database) refuseOnStandby(what string) error {
 	if !d.o.Standby {
 		return nil
@@ -69,7 +71,7 @@ func (d *Database) needsLeader(state codes.Code, message string) error {
 	return sql.NeedsLeader(state, message, d.o.Replication.Leader().Addresses.PG)
 }
 
-// awaitLatest waits, under miracledb.read = latest, until the node has what any node has acknowledged.
+// awaitLatest waits until this node has every write that any member of the cluster has acknowledged, if miracledb.read is set to latest.
 func (s *Session) awaitLatest(ctx context.Context) error {
 	if s.db.o.Replication == nil || !s.parsedSettings().Latest {
 		return nil
@@ -77,8 +79,9 @@ func (s *Session) awaitLatest(ctx context.Context) error {
 	return s.db.o.Replication.Confirm(ctx)
 }
 
-// prepareConfirmed calls prepare with a catalog that is as new as miracledb.read demands. A statement about the session itself needs no
-// leader.
+// prepareConfirmed plans a statement by calling prepare. In a cluster with miracledb.read = latest, it then waits until this node has all
+// acknowledged writes, and plans again, because those may include DDL. A statement that takes no snapshot, such as SET, skips the wait, so
+// that it works without a leader.
 func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepared, error)) (*prepared, error) {
 	p, err := prepare()
 	if s.db.o.Replication == nil || !s.parsedSettings().Latest || s.hasSnapshot() {
@@ -95,15 +98,16 @@ func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepare
 	return prepare()
 }
 
-// hasSnapshot reports whether the transaction has chosen the version that all its statements read.
+// hasSnapshot reports whether the transaction has taken the one snapshot that all its statements read, as under REPEATABLE READ.
 func (s *Session) hasSnapshot() bool { return s.tx != nil && s.tx.HasSnapshot() }
 
-// checkNodeMayAnswer decides whether this node's copy may answer a statement.
+// checkNodeMayAnswer fails if this cluster member may not run a statement on its own copy of the data. It applies miracledb.read and
+// miracledb.max_age. On a follower it also refuses SERIALIZABLE, and a transaction whose tables the leader has dropped.
 func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) error {
 	if s.db.o.Replication == nil || !st.TakesSnapshot() {
 		return nil
 	}
-	if s.db.o.Standby && !st.ReadOnly() { // execute refuses the write
+	if s.db.o.Standby && !st.ReadOnly() { // A write on a follower needs no check here, because frame.execute refuses it.
 		return nil
 	}
 	if !s.hasSnapshot() {
@@ -124,7 +128,7 @@ func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) err
 	return s.checkUsed()
 }
 
-// checkAge applies miracledb.max_age.
+// checkAge fails if this follower's replication lag exceeds the setting miracledb.max_age. Zero means no limit.
 func (s *Session) checkAge() error {
 	most, age := s.settings.Milliseconds("miracledb.max_age"), s.db.age()
 	if most == 0 || age <= most || s.parsedSettings().Latest {
@@ -137,7 +141,7 @@ func (s *Session) checkAge() error {
 	return e.WithHint("Connect to another node, or accept older data with SET miracledb.max_age = 0.")
 }
 
-// checkIsolation refuses SERIALIZABLE on a follower, which cannot take part in the leader's validation.
+// checkIsolation refuses SERIALIZABLE on a follower, because only the leader checks transactions for serialization conflicts.
 func (s *Session) checkIsolation(level string) error {
 	if !s.db.o.Standby || isolation(level) != txn.Serializable {
 		return nil
@@ -145,15 +149,16 @@ func (s *Session) checkIsolation(level string) error {
 	return s.db.needsLeader(codes.FeatureNotSupported, "cannot use serializable mode in a hot standby")
 }
 
-// noteUsed remembers a relation that a follower's transaction has locked. The leader does not know of that lock.
+// noteUsed remembers a relation that a transaction on a follower has locked. The leader does not know of that lock and may drop the relation,
+// which checkUsed then detects.
 func (s *Session) noteUsed(rel *catalog.Relation) {
 	if s.db.o.Standby && s.tx != nil && !slices.Contains(s.used, rel) {
 		s.used = append(s.used, rel)
 	}
 }
 
-// checkUsed fails if the leader has dropped or rewritten a table that this follower's transaction has locked, which the lock would have
-// prevented on the leader. The table that now has the name would look empty in the transaction's snapshot.
+// checkUsed fails if the leader has dropped or rewritten a table that a transaction on this follower has locked. A follower's locks do not stop
+// the leader. Without this check, the new table with that name would look empty in the transaction's snapshot.
 func (s *Session) checkUsed() error {
 	for _, rel := range s.used {
 		if _, ok := s.snapshot().ByID(rel.ID); !ok {
@@ -164,7 +169,8 @@ func (s *Session) checkUsed() error {
 	return nil
 }
 
-// withRemedy gives an error about damaged data the hint that fits a cluster member. The hints of the stores only mention backups.
+// withRemedy replaces the hint of an error about damaged data with one that fits a cluster member. The original hint comes from the storage
+// layer, which knows nothing of replicas and only suggests a backup.
 func (d *Database) withRemedy(err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.Kind != errs.Corrupt || d.o.Replication == nil {
@@ -178,7 +184,8 @@ func (d *Database) withRemedy(err error) error {
 	return &told
 }
 
-// commitRoles calls Changer.CommitRoles. If the statement is canceled, it still waits for the log for a grace period, as a commit does.
+// commitRoles commits the transaction's changes of roles, which are stored separately from its other changes, and returns a function that undoes
+// them. If the statement is canceled, it still waits a grace period for the outcome, as the commit of rows does.
 func (s *Session) commitRoles(ctx context.Context) (undo func(), err error) {
 	if s.changer.Roles() == nil {
 		return func() {}, nil
@@ -201,7 +208,8 @@ func asLeaderChangeError(err error) error {
 	return e.WithHint("Connect to the new leader and retry the transaction.")
 }
 
-// partialCommitError is the error of a transaction whose roles were committed, and cannot be taken back, when its leader changed.
+// partialCommitError is the error of a commit during which the leader changed. The transaction's changes of roles were already committed and
+// cannot be undone, and its other changes were refused.
 func partialCommitError() error {
 	return &errs.Error{Kind: errs.Unknown, State: codes.TransactionResolutionUnknown, Message: "the leader changed in the middle of the commit",
 		Detail: "The transaction's changes of roles have taken effect, and its other changes have not."}

@@ -25,18 +25,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file plans the live queries that need state, such as joins and aggregates. The query is split into a plan with parameters and the
-// subscriber's arguments, which include values such as claims. Subscribers whose plans have the same digest (Standing.Shape) share the
-// plan, and connectors/live maintains it for all of them. Privileges are checked by planning the query again as the subscriber, in a
-// temporary session.
+// This file plans the live queries that need state, such as joins and aggregates. A live query is a SELECT whose changes a client subscribes to.
+//
+// The query is split into a plan with parameters (StandingPlan) and the subscriber's arguments, which include values such as JWT claims.
+// Subscribers whose plans have the same digest (Standing.Shape) share the plan, and connectors/live maintains its results for all of them.
+// Privileges are checked by planning the query again as the subscriber, in a temporary session.
 
 // StandingRequest is a query whose result a subscriber wants to follow.
 type StandingRequest struct {
 	User, Claims, Text string
-	// Params reads the values of the query's parameters, once their types are known.
+	// Params decodes the values of the query's parameters. It is called after planning, with the types that the parameters have turned out to have.
 	Params func(row.Format, []row.Type) ([]row.Value, error)
-	// Follows says that the subscriber wants the query's result for each new event of a stream, and keeps no rows. Only LiveWith takes such
-	// a request, which must have Params.
+	// Follows is set if the subscriber wants the query's result for each new event of a stream, instead of a result that is kept current. Only
+	// Database.LiveWith accepts such a request, and Params must not be nil.
 	Follows bool
 }
 
@@ -44,14 +45,15 @@ func (r *StandingRequest) sessionOptions() sql.Options {
 	return sql.Options{User: r.User, Claims: r.Claims, Mode: sql.ReadsOnly, Settings: map[string]string{"application_name": "subscription"}}
 }
 
-// Standing is one subscriber's use of a live query that needs state, such as a join. It keeps no plan, because there may be very many. It
-// is safe for concurrent use.
+// Standing is one subscriber's use of a live query that needs state, such as a join. It does not keep the query's plan, because there may be
+// very many subscribers. It is safe for concurrent use.
 type Standing struct {
-	// Shape is equal for subscribers that have the same StandingPlan. Binding is equal for those among them that also have the same role and
-	// the same result.
+	// Shape is a digest of the plan, so subscribers with an equal Shape can share one StandingPlan. Binding is a digest of the role and the
+	// arguments, so subscribers that also have an equal Binding get the same rows.
 	Shape, Binding [sha256.Size]byte
 	Arguments      row.Row
-	// Login is the role that has logged in, and MaxQueries, MaxMemory and Timeout are its limits.
+	// Login is the OID of the role that has logged in. MaxQueries, MaxMemory and Timeout are its settings miracledb.max_live_queries,
+	// miracledb.live_query_memory and statement_timeout.
 	Login      uint32
 	MaxQueries int
 	MaxMemory  limit.Bytes
@@ -73,16 +75,18 @@ type planningInputs struct {
 type StandingPlan struct {
 	*parametric.Query
 	Columns   []sql.Column
-	Relations []*catalog.Relation // those that the plan scans
+	Relations []*catalog.Relation // the relations that the plan scans
 	Zone      *time.Location
-	// NeedsSession says that no circuit can compute the query. Untracked says that its result can also change without a change of its stored rows.
+	// NeedsSession is set if no circuit can maintain the query, so that it must be run again in a session (Standing.Run). Untracked is set if its
+	// result can also change while no stored row does, as when it reads a system catalog.
 	NeedsSession, Untracked bool
 }
 
-// ErrRedefined says that a subscriber's query has another meaning than when it was planned.
+// ErrRedefined ends a subscription because the relations, policies or settings on which its query depends have changed since it was planned.
 var ErrRedefined = errs.New(errs.NotFound, "the relations, policies or settings of the query have changed")
 
-// Standing checks and plans a query for a subscriber. Errors: those of a query, and 0A000 for what cannot be followed.
+// Standing plans a live query that needs state, and checks that the subscriber may run it. It fails as the query would, and with 0A000 if the
+// query's changes cannot be followed.
 func (d *Database) Standing(ctx context.Context, r StandingRequest) (q *Standing, p *StandingPlan, err error) {
 	err = d.planStanding(ctx, r, nil, func(_ context.Context, _ *Session, planned *Standing, shared *StandingPlan) error {
 		q, p = planned, shared
@@ -92,7 +96,7 @@ func (d *Database) Standing(ctx context.Context, r StandingRequest) (q *Standing
 }
 
 // planStanding plans a request in a session that does not count against the connection limits, and calls use while that session is open. If
-// held is not nil, the session sees only the definitions and the rows of that version.
+// held is not nil, the session reads both the catalog and the rows from that snapshot.
 func (d *Database) planStanding(ctx context.Context, r StandingRequest, held route.Version, use func(context.Context, *Session, *Standing, *StandingPlan) error) (err error) {
 	q := &Standing{db: d, request: r}
 	if held == nil {
@@ -133,7 +137,8 @@ func (s *Session) extractArguments(ctx context.Context, prep *prepared, params [
 	return parametric.Extract(query, isOrdered(prep), ectx)
 }
 
-// withArguments returns a subscriber's query, and the context in which its arguments are computed.
+// withArguments returns the plan of a subscriber's query, and a context with the subscriber's parameter values. Calls of user-defined functions
+// that depend on the subscriber alone are evaluated, and become further parameters.
 func (s *Session) withArguments(ctx context.Context, prep *prepared, params []row.Value) (plan.Node, *expr.Ctx) {
 	ectx := s.expression(params)
 	ectx.Check, ectx.MaxValue = ctx.Err, maxArgument
@@ -144,18 +149,19 @@ func (s *Session) withArguments(ctx context.Context, prep *prepared, params []ro
 	return query, ectx
 }
 
-// isOrdered reports whether a query has an ORDER BY of its own. The order that a view gives its rows may be by columns that the subscriber
-// must not read.
+// isOrdered reports whether the text of a query has an ORDER BY of its own. An ORDER BY inside a view does not count, because it may sort by
+// columns that the subscriber must not read.
 func isOrdered(p *prepared) bool { return len(p.statement.Tree.GetSelectStmt().GetSortClause()) > 0 }
 
-// maxArgument bounds a value that is computed from parameters alone, which each subscriber keeps.
+// maxArgument bounds the size of a live query's argument that is computed from its parameters, because each subscriber keeps its arguments in
+// memory.
 const maxArgument = limit.MiB
 
 func (d *Database) planningInputs() planningInputs {
 	return planningInputs{d.roleCache.current(), d.o.Catalog.Current()}
 }
 
-// inspect finds what the plan reads, and refuses what cannot be followed.
+// inspect sets Relations, NeedsSession and Untracked from the plan. It fails if the query has side effects, or its changes cannot be followed.
 func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 	if err := checkReadOnlyQuery(p.Plan); err != nil {
 		return err
@@ -174,16 +180,18 @@ func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 	})
 	p.Relations = reads.Relations
 	p.NeedsSession = p.NeedsSession || asksSession
-	p.Untracked = reads.Untracked && asksSession // a circuit has a clock of its own
+	// A query that reads the clock but needs nothing from the session does not count as untracked, because a circuit follows the time itself.
+	p.Untracked = reads.Untracked && asksSession
 	return nil
 }
 
-// hasCircuitStyles reports whether the session reads and writes dates and intervals as circuits do.
+// hasCircuitStyles reports whether the session has the default DateStyle and IntervalStyle, which are the only styles that circuits use.
 func (s *Session) hasCircuitStyles() bool {
 	return strings.HasPrefix(s.settings.Value("DateStyle"), "ISO, MDY") && s.settings.Value("IntervalStyle") == "postgres"
 }
 
-// appendRoutineVersions describes all routines and types, because a function resolves the names in its body only when it runs.
+// appendRoutineVersions appends the id and definition version of every routine, type and collation to b, which describes a plan. All are
+// included, because a function resolves the names in its body only when it runs, and so may use any of them.
 func appendRoutineVersions(b []byte, snap *catalog.Snapshot) []byte {
 	for _, r := range snap.Routines() {
 		b = fmt.Appendln(b, r.ID, snap.Version(r.ID))
@@ -209,8 +217,8 @@ func appendUserType(b []byte, t row.Type, snap *catalog.Snapshot) []byte {
 	return b
 }
 
-// identify sets the subscriber's login and limits, and computes the digests that tell which subscribers can share its plan (Shape) and its
-// result (Binding).
+// identify sets the subscriber's role and limits, and computes two digests. Subscribers with an equal Shape can share the plan, and those that
+// also have an equal Binding can share the result.
 func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	q.Login, q.role = s.identity.login, s.who().Role.OID
 	q.MaxQueries, _ = strconv.Atoi(s.settings.Value("miracledb.max_live_queries"))
@@ -224,7 +232,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	for _, c := range prep.columns {
 		shape = fmt.Appendf(shape, "%q %s", c.Name, c.Type.String())
 	}
-	for _, rel := range p.Relations { // the optimizer relies on keys and NOT NULL
+	for _, rel := range p.Relations { // The optimizer relies on keys and NOT NULL, so a change of them must change the digest.
 		shape = fmt.Append(shape, rel.Key)
 		for i := range rel.Columns {
 			shape = strconv.AppendBool(shape, rel.Columns[i].NotNull)
@@ -237,13 +245,14 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	binding := fmt.Appendln(nil, q.Login, q.role)
 	if p.NeedsSession {
 		binding = strconv.AppendQuote(binding, q.request.Claims)
-		// Versions have no roles, so a function must not see new roles together with the rows of an earlier version.
+		// Snapshots of the data do not include the roles. A change of roles changes the digest and so ends the subscription, because a function must
+		// not see new roles together with older rows.
 		shape = fmt.Appendf(shape, "%x", s.db.roleCache.load().digest())
 	}
 	q.Shape, q.Binding = sha256.Sum256(shape), sha256.Sum256(row.EncodeRow(binding, q.Arguments))
 }
 
-// replan plans the query again, and calls use if it still has the same plan, role and arguments.
+// replan plans the query again, and calls use if the plan, the role and the arguments are still the same. Otherwise it fails.
 func (q *Standing) replan(ctx context.Context, held route.Version, use func(context.Context, *Session, *StandingPlan) error) error {
 	return q.db.planStanding(ctx, q.request, held, func(ctx context.Context, s *Session, now *Standing, p *StandingPlan) error {
 		if now.Login != q.Login {
@@ -258,7 +267,8 @@ func (q *Standing) replan(ctx context.Context, held route.Version, use func(cont
 	})
 }
 
-// Check fails when the user could not subscribe to the query now, or with ErrRedefined. It is cheap while the roles and the catalog stay the same.
+// Check verifies that a subscription may continue. It fails if the user could not subscribe to the query now, and with ErrRedefined if the
+// query's plan has changed. It is cheap while the roles and the catalog stay the same.
 func (q *Standing) Check(ctx context.Context) error {
 	if *q.checked.Load() == q.db.planningInputs() {
 		return nil
@@ -269,12 +279,14 @@ func (q *Standing) Check(ctx context.Context) error {
 // ReadsAll reports whether the user may now read every row and column of a relation.
 func (q *Standing) ReadsAll(rel *catalog.Relation) bool { return q.db.readsAll(q.role)(rel) }
 
-// Run computes the rows of the StandingPlan as the user's SELECT would: in a version or, if that is nil, at a Position of the past.
+// Run executes the query as the subscriber, and passes its rows to yield. The query reads the snapshot held. If that is nil, it reads the
+// database as it was at the Position past.
 func (q *Standing) Run(ctx context.Context, held route.Version, past log.Position, yield func(row.Row) error) error {
 	return q.RunNoting(ctx, held, past, &Reads{}, yield)
 }
 
-// RunNoting is Run, and adds to reads what the query's functions have read. They read the same state as the query.
+// RunNoting is like Run, and also adds to the argument reads the relations that the query's functions have read. The functions read the same
+// state as the query.
 func (q *Standing) RunNoting(ctx context.Context, held route.Version, past log.Position, reads *Reads, yield func(row.Row) error) error {
 	return q.replan(ctx, held, func(ctx context.Context, s *Session, p *StandingPlan) error {
 		s.routines.onPrepare = reads.addStatement
@@ -289,7 +301,7 @@ func (q *Standing) RunNoting(ctx context.Context, held route.Version, past log.P
 	})
 }
 
-// runByRow runs a subscriber's plan in the row executor.
+// runByRow runs a subscriber's plan in the row executor (sql/exec), and passes its rows to yield.
 func (s *Session) runByRow(ctx context.Context, r *route.Route, args []row.Value, yield func(row.Row) error) error {
 	f := s.newFrame()
 	f.reads.Finite = true

@@ -13,18 +13,21 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Reads is what the result of a live query depends on, besides the catalog, the roles and the subscriber.
+// Reads lists the data on which the result of a live query depends, so that the query is run again only when that data changes. It does not
+// cover the catalog, the roles and the subscriber's own values.
 //
-// The text of a function does not tell what it reads: it may build its queries, or branch. So a subscriber's session notes each statement
-// that a function prepares. As long as nothing changes that those statements read, another run takes the same path to the same result.
+// The text of a function does not tell what it reads, because it may build its queries or branch. So the session notes each statement that a
+// function prepares while the query runs. As long as the data that those statements read is unchanged, another run takes the same path to the
+// same result.
 type Reads struct {
-	// Relations are tables, streams and materialized views.
+	// Relations are the tables, streams and materialized views that were read.
 	Relations []*catalog.Relation
 	// Untracked says that the result can also change while no stored row does: it reads the clock or a system catalog, for example.
 	Untracked bool
 }
 
-// add notes what a plan reads itself, without the routines that it calls. Errors: 0A000 for what cannot be followed.
+// add notes the relations that a plan reads directly, and not those that its user-defined functions read. It fails with 0A000 if the plan's
+// changes cannot be followed.
 func (r *Reads) add(n plan.Node, in *catalog.Snapshot) (err error) {
 	plan.EachNode(n, func(n plan.Node) {
 		if plan.ChangesCall(n) != nil {
@@ -52,10 +55,10 @@ func (r *Reads) add(n plan.Node, in *catalog.Snapshot) (err error) {
 	return err
 }
 
-// addStatement is add for a statement of a routine.
+// addStatement notes what a statement in the body of a user-defined function reads.
 func (r *Reads) addStatement(p *prepared) error {
 	query := p.plan.Input()
-	if query == nil || !p.onlyForTxStart.IsZero() { // a literal such as 'now' has read the clock
+	if query == nil || !p.onlyForTxStart.IsZero() { // onlyForTxStart is set if a literal such as 'now' has read the clock.
 		r.Untracked = true
 	}
 	if query == nil {
@@ -64,11 +67,13 @@ func (r *Reads) addStatement(p *prepared) error {
 	return r.add(query, p.catalog)
 }
 
-// errNoArgument aborts tryCall for a function that depends on more than the subscriber. Its SQLSTATE is one that WHEN OTHERS does not catch.
+// errNoArgument aborts a function that tryCall evaluates, as soon as the function reads a relation or anything else that can change. It has the
+// SQLSTATE query_canceled, because EXCEPTION WHEN OTHERS does not catch that.
 var errNoArgument = errs.SQL(codes.QueryCanceled, "the function reads more than the subscriber's settings")
 
-// callsAsParameters replaces each call of a routine whose value depends on the subscriber alone, such as one that reads a claim, by a further
-// parameter of ctx. Subscribers can then share a circuit, which cannot run such a routine.
+// callsAsParameters evaluates each call of a user-defined function whose value depends on the subscriber alone, such as one that reads a JWT
+// claim. It appends the value to ctx.Params, and replaces the call in the plan by that parameter. Subscribers can then share a circuit, which
+// cannot run such a function.
 func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 	var calls, replacements []expr.Expr
 	return plan.RewriteExprs(query, func(e expr.Expr, _ int) expr.Expr {
@@ -90,7 +95,8 @@ func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
 	})
 }
 
-// mayBecomeParameter reports whether a call is of a routine that no circuit can run, and has one value for all rows of a query.
+// mayBecomeParameter reports whether a call is a candidate for evaluation once for each subscriber. It must call a user-defined scalar function
+// that needs a session and is not volatile, with arguments that are the same for all rows.
 func mayBecomeParameter(call *expr.Call) bool {
 	f := call.Func
 	needsSession := f.Routine != nil && !f.Routine.Sealed
@@ -100,8 +106,9 @@ func mayBecomeParameter(call *expr.Call) bool {
 	return !slices.ContainsFunc(call.Args, func(arg expr.Expr) bool { return !parametric.Fixed(arg) })
 }
 
-// tryCall computes a call, and reports false if the call reads any relation or something else that can change, such as the clock. It also
-// reports false if the call fails. The call then stays in its query, which may never reach it.
+// tryCall evaluates a function call once for a subscriber. ok is false if the function reads a relation or something else that can change, such
+// as the clock, or if its value is too large. ok is also false after an error. The error is dropped, because the call then stays in the query,
+// which may never evaluate it.
 func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool) {
 	alone := true
 	s.routines.onPrepare = func(p *prepared) error {
@@ -120,7 +127,7 @@ func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool)
 	return v, err == nil && alone && row.Row{v}.Bytes() <= int64(maxArgument)
 }
 
-// callsRoutine reports whether a plan calls a routine that passes a test, also as an aggregate.
+// callsRoutine reports whether a plan calls a user-defined function for which test returns true. Aggregate and window calls count too.
 func callsRoutine(query plan.Node, test func(*expr.Routine) bool) (found bool) {
 	see := func(f *expr.Func) { found = found || f.Routine != nil && test(f.Routine) }
 	plan.WalkAll(query, func(e expr.Expr, _ int) {

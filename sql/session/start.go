@@ -9,9 +9,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Start waits until recovery has reached the end of the log, and appends an event that marks the start. From then on there is a version to
-// read, even of an empty database. A follower that is promoted has a version already, and waits only for its tables. A server whose views
-// take longer than Options.RecoveryPatience also waits only for its tables.
+// This file has the startup of a Database on the node that writes the log, and the time events. A time event is a record with the current time.
+// It advances the time of materialized views even while nothing else is written.
+
+// Start waits until recovery has reached the end of the log, upgrades the definitions of earlier releases, and appends an event that marks the
+// start. It then waits until a snapshot of the whole database includes that event, so that queries have a snapshot to read even in an empty
+// database.
+//
+// In two cases it waits only until the tables have the event: on a promoted follower, which has such a snapshot already, and if the
+// materialized views take longer to recover than Options.RecoveryPatience.
 func (d *Database) Start(ctx context.Context) error {
 	began := time.Now()
 	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
@@ -41,7 +47,7 @@ func (d *Database) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil { // a promoted follower
+	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil { // The node was already serving, so it is a promoted follower.
 		return d.o.WaitApplied(ctx, ticket.Position)
 	}
 	timeoutCtx := ctx
@@ -60,19 +66,20 @@ func (d *Database) Start(ctx context.Context) error {
 	return held.Release()
 }
 
-// RaiseWatermarks gives the streams the newest rules for watermarks that all members of the cluster follow.
+// RaiseWatermarks upgrades the definitions of streams to the newest rules for computing watermarks that all members of the cluster support.
 func (d *Database) RaiseWatermarks(ctx context.Context) error {
 	s := d.newInternalSession()
 	defer func() { _ = s.Close() }()
 	return s.changer.RaiseWatermarks(ctx)
 }
 
-// MarkTime submits an event with the current time to catalog.TimeTopic. Views read no clock, so such events advance their time.
+// MarkTime appends an event with the current time to catalog.TimeTopic, and returns without waiting for the disk. Materialized views never read
+// the clock, so such events advance their time.
 func (d *Database) MarkTime(ctx context.Context, key string) (*log.Ticket, error) {
 	return d.markTime(ctx, key, false)
 }
 
-// MarkTimeInReserve is MarkTime for an event that leads to free space. A full disk does not refuse it.
+// MarkTimeInReserve is like MarkTime, but its append is accepted even on a full disk. It is for events that are needed to free space.
 func (d *Database) MarkTimeInReserve(ctx context.Context, key string) (*log.Ticket, error) {
 	return d.markTime(ctx, key, true)
 }

@@ -19,7 +19,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// maxStatistics bounds the rows of pg_stat_statements, as PostgreSQL's default does. The least used twentieth is removed to make room.
+// This file measures finished statements, for pg_stat_statements, the metrics and the log of slow statements.
+
+// maxStatistics bounds the rows of pg_stat_statements, and is PostgreSQL's default. When it is reached, the least used 5% of the rows are removed.
 const maxStatistics = 5000
 
 // statistics are the rows of pg_stat_statements.
@@ -34,13 +36,14 @@ type statistics struct {
 
 type statementEntry struct {
 	pgcatalog.StatementStatistics
-	// squares is the sum of the squared distances from the mean (Welford's method).
+	// squares is the sum of the squared differences between the execution times and their mean, for the standard deviation (Welford's method).
 	squares float64
-	// usage counts calls, and is halved at each eviction so that statements which are not sent any more make room.
+	// usage ranks the entries for eviction. It counts calls, and is halved at each eviction, so that statements which are no longer used lose rank.
 	usage float64
 }
 
-// add counts a call. The text is computed only for a new entry, outside the lock.
+// add records one execution of a statement, which took ms milliseconds. The normalized query text is computed only for a new entry, and outside
+// the lock.
 func (t *statistics) add(key pgcatalog.StatementKey, p *prepared, ms float64, rows int64) {
 	t.mu.Lock()
 	e := t.mu.entries[key]
@@ -77,7 +80,7 @@ func (t *statistics) makeRoom() {
 	}
 }
 
-// reset removes the entries that match the fields of key that are not zero.
+// reset removes the entries that match key, in which a zero field matches any value. An all-zero key also resets the eviction count and time.
 func (t *statistics) reset(key pgcatalog.StatementKey, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -89,9 +92,9 @@ func (t *statistics) reset(key pgcatalog.StatementKey, now time.Time) {
 	})
 }
 
-// Statistics implements pgcatalog.Monitor.
+// Statistics implements pgcatalog.Monitor. It returns the rows of pg_stat_statements.
 func (e *environment) Statistics() pgcatalog.Statistics {
-	if e.s.hasClaims { // the statements of its role are those of other users too
+	if e.s.hasClaims { // Users of an identity provider share one role, so its statistics would show other users' statements.
 		return pgcatalog.Statistics{}
 	}
 	t := &e.s.db.statistics
@@ -106,7 +109,7 @@ func (e *environment) Statistics() pgcatalog.Statistics {
 	return out
 }
 
-// resetStatistics is pg_stat_statements_reset.
+// resetStatistics implements pg_stat_statements_reset.
 func (s *Session) resetStatistics(args []row.Value) error {
 	if !s.who().Super {
 		return denied("permission denied for function pg_stat_statements_reset")
@@ -119,10 +122,10 @@ func (s *Session) resetStatistics(args []row.Value) error {
 	return nil
 }
 
-// normalized is the statement's text without values and secrets.
+// normalized returns the statement's text with its constants and secrets removed, for statistics and logs.
 func (p *prepared) normalized() string { return access.Redact(p.statement.Normalized()) }
 
-// SlowStatement is a statement that has reached log_min_duration_statement. Query has no values.
+// SlowStatement describes a statement that has reached log_min_duration_statement. Query is its text with the constants removed.
 type SlowStatement struct {
 	Duration                    time.Duration
 	PID                         int32
@@ -133,7 +136,8 @@ type SlowStatement struct {
 	State string
 }
 
-// measure accounts for a statement that a role has run. r is nil if it failed to start.
+// measure records a finished statement in the metrics, in pg_stat_statements and, if it was slow, in the log. r is nil if the statement failed
+// before it had a result.
 func (s *Session) measure(p *prepared, role uint32, began time.Time, r *result, err error) {
 	took := time.Since(began)
 	s.db.o.Meter.Ran(took)

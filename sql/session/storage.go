@@ -2,7 +2,7 @@ package session
 
 import "github.com/miracledb/miracledb/sql/pgcatalog"
 
-// Storage implements pgcatalog.Storage. It lists what uses the disk, and reports whether the role may monitor the server.
+// Storage implements pgcatalog.Storage. It lists what uses the disk. The result monitors is true if the role may monitor the whole server.
 func (e *environment) Storage() (_ []pgcatalog.Stored, monitors bool) {
 	db := e.s.db
 	if db.o.Storage == nil {
@@ -11,7 +11,8 @@ func (e *environment) Storage() (_ []pgcatalog.Stored, monitors bool) {
 	return db.o.Storage(), db.Guard().Monitors(e.s.who().Role.Name)
 }
 
-// HistoryHolds implements pgcatalog.HistoryHolds.
+// HistoryHolds implements pgcatalog.HistoryHolds. It lists what keeps old data from being removed, but only for a role that may monitor the
+// server.
 func (e *environment) HistoryHolds() []pgcatalog.HistoryHold {
 	db := e.s.db
 	if db.o.HistoryHolds == nil || !db.Guard().Monitors(e.s.who().Role.Name) {

@@ -10,13 +10,18 @@ import (
 	"github.com/miracledb/miracledb/sql/route"
 )
 
-// subqueries compiles the expressions of RETURNING, ON CONFLICT and MERGE. Their subqueries read the tables as the statement found them.
+// subqueries compiles the expressions of RETURNING, ON CONFLICT and MERGE. Those are evaluated for each written row, outside the statement's
+// query, but may contain subqueries, which must read the tables as they were before the statement.
+//
+// compile collects the expressions with subqueries in exprs, prepare plans them all together, and frame.withSubqueries makes them executable
+// while the statement writes.
 type subqueries struct {
 	exprs    []expr.Expr
 	deferred *route.Deferred // nil if no expression has a subquery
 }
 
-// compile returns the evaluator of an expression. If that has a subquery, the evaluator works only after prepare, inside withSubqueries.
+// compile returns the evaluator of an expression. If the expression has a subquery, the evaluator may be called only after q.prepare, and
+// within frame.withSubqueries.
 func (q *subqueries) compile(e expr.Expr) (expr.Evaluator, error) {
 	if !expr.HasSubquery(e) {
 		return expr.Compile(e)
@@ -49,7 +54,7 @@ func (q *subqueries) predicate(e expr.Expr) (expr.Predicate, error) {
 	}, err
 }
 
-// prepare plans the subqueries of all expressions, under the statement's WITH.
+// prepare plans the subqueries of all expressions that compile has collected. They may refer to the queries of the statement's WITH clause.
 func (q *subqueries) prepare(with []*plan.Binding) (err error) {
 	if len(q.exprs) > 0 {
 		q.deferred, err = route.PrepareDeferred(with, q.exprs)
@@ -57,7 +62,7 @@ func (q *subqueries) prepare(with []*plan.Binding) (err error) {
 	return err
 }
 
-// withSubqueries calls write while the writer's context can evaluate the subqueries.
+// withSubqueries calls write. During that call, it replaces w.ectx with a context in which the subqueries in q can be evaluated.
 func (s *frame) withSubqueries(ctx context.Context, q *subqueries, w *writer, args []row.Value, write func() (int64, error)) (n int64, err error) {
 	if q.deferred == nil {
 		return write()

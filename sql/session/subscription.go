@@ -15,19 +15,22 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Subscriber runs subscriptions. connectors/postgres implements it.
+// This file has the statements and functions that manage subscriptions, which replicate tables from a PostgreSQL server, the source. The session
+// checks the privileges, and a Subscriber does the work.
+
+// Subscriber runs the subscriptions (CREATE SUBSCRIPTION), which replicate tables from PostgreSQL. connectors/postgres implements it.
 type Subscriber interface {
-	// Execute runs a statement through r and commits it.
+	// Execute runs a CREATE, ALTER or DROP SUBSCRIPTION in the session r, and commits it.
 	Execute(ctx context.Context, r *Replica, st *plan.Subscription) ([]sql.Notice, error)
 	Status(id delta.RelationID) pgcatalog.SubscriptionStatus
-	// Verify compares the tables of a subscription with the source's, and describes those that differ.
+	// Verify compares the tables of a subscription with those in the source database, and returns a description of each difference.
 	Verify(ctx context.Context, sub *catalog.Subscription) (differences []string, err error)
 }
 
-// SetSubscriber is called once, before the first session opens, except on a follower.
+// SetSubscriber sets the component that runs subscriptions. It is called once, before the first session opens. A follower has no Subscriber.
 func (d *Database) SetSubscriber(s Subscriber) { d.subscriber = s }
 
-// SubscriptionStatus implements pgcatalog.Subscribed.
+// SubscriptionStatus implements pgcatalog.Subscribed. It returns the state of a subscription for the system catalogs.
 func (e *environment) SubscriptionStatus(id delta.RelationID) pgcatalog.SubscriptionStatus {
 	if e.s.db.o.Standby {
 		return pgcatalog.SubscriptionStatus{State: "standby", Hint: "Subscriptions run on the leader."}
@@ -35,7 +38,8 @@ func (e *environment) SubscriptionStatus(id delta.RelationID) pgcatalog.Subscrip
 	return e.s.db.subscriber.Status(id)
 }
 
-// subscription runs a statement about a subscription in a transaction of its own, because no rollback undoes its effects on the source.
+// subscription runs CREATE, ALTER or DROP SUBSCRIPTION. The statement gets a transaction of its own, because no rollback undoes its effects on
+// the source database.
 func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error {
 	if !s.who().Super {
 		return denied("must be superuser to create, alter or drop subscriptions")
@@ -43,7 +47,8 @@ func (s *Session) subscription(ctx context.Context, st *plan.Subscription) error
 	if s.inExplicitBlock || s.hasUncommittedWrites() || s.changer.Roles() != nil {
 		return errs.SQL(codes.ActiveSQLTransaction, "%s cannot run inside a transaction block", st.Tag())
 	}
-	if err := s.commit(ctx); err != nil { // releases the locks of earlier statements of the same message
+	// The statement runs in another session, which must not wait for the locks of earlier statements in this message. The commit releases them.
+	if err := s.commit(ctx); err != nil {
 		return err
 	}
 	return s.executeSubscription(ctx, st)
@@ -58,7 +63,8 @@ func (s *Session) executeSubscription(ctx context.Context, st *plan.Subscription
 	return err
 }
 
-// checkNonTransactionalCall fails unless the session may call a function whose effects no rollback undoes, and which may wait for the session's locks.
+// checkNonTransactionalCall fails unless the session may call a function that works outside its transaction. No rollback undoes such a function,
+// and it could wait for the transaction's own locks. It is therefore refused in a transaction block, after a write, and in read-only mode.
 func (s *Session) checkNonTransactionalCall(function string) error {
 	if err := s.db.refuseOnStandby(function); err != nil {
 		return err
@@ -79,7 +85,7 @@ func (s *Session) mayManage(function string) error {
 	return s.checkNonTransactionalCall(function)
 }
 
-// verifySubscription is verify_subscription(name).
+// verifySubscription implements verify_subscription(name). It warns of each difference from the source database, and returns true if there is none.
 func (s *Session) verifySubscription(name string) (row.Value, error) {
 	if err := s.mayManage("verify_subscription()"); err != nil {
 		return row.Null, err
@@ -95,7 +101,7 @@ func (s *Session) verifySubscription(name string) (row.Value, error) {
 	return row.NewBool(len(differences) == 0), err
 }
 
-// resyncTable is resync_table(regclass, copy_data).
+// resyncTable implements resync_table(regclass, copy_data), which synchronizes one replicated table with the source database again.
 func (s *Session) resyncTable(id delta.RelationID, copies bool) error {
 	if err := s.mayManage("resync_table()"); err != nil {
 		return err
@@ -112,7 +118,8 @@ func (s *Session) resyncTable(id delta.RelationID, copies bool) error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "no subscription replicates %q", rel.Name).WithHint("ALTER SUBSCRIPTION ... REFRESH PUBLICATION adds tables.")
 }
 
-// PutSubscription defines a subscription. A new one gets its id, its database and its progress table.
+// PutSubscription creates or replaces the definition of a subscription. A new subscription is assigned an id and a database, and gets a table
+// that records its progress.
 func (r *Replica) PutSubscription(ctx context.Context, sub *catalog.Subscription) error {
 	return r.s.changer.PutSubscription(ctx, sub)
 }
@@ -122,7 +129,7 @@ func (r *Replica) SetSubscriptionOwner(ctx context.Context, sub *catalog.Subscri
 	return r.s.changer.SetSubscriptionOwner(ctx, sub, name)
 }
 
-// DropSubscription removes a subscription and its progress table. The replicated tables stay.
+// DropSubscription removes a subscription and the table that records its progress. The replicated tables stay.
 func (r *Replica) DropSubscription(ctx context.Context, sub *catalog.Subscription) error {
 	return r.s.changer.DropSubscription(ctx, sub)
 }

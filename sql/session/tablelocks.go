@@ -12,15 +12,18 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file takes table locks: the explicit ones of LOCK TABLE, and those that other statements need on the relations that they use.
+
 // noWait is the timeout with which a request for a lock fails at once, with txn.ErrLocked, instead of waiting.
 const noWait time.Duration = -1
 
-// lockTables is LOCK TABLE.
+// lockTables implements LOCK TABLE.
 func (s *Session) lockTables(ctx context.Context, st *plan.Lock) error {
 	if !s.inBlock() {
 		return errs.SQL(codes.NoActiveSQLTransaction, "LOCK TABLE can only be used in transaction blocks")
 	}
-	mode := txn.AccessShare + txn.Mode(st.Mode) // Both list PostgreSQL's modes in the same order, and st.Mode counts from ACCESS SHARE.
+	// st.Mode and txn.Mode list PostgreSQL's lock modes in the same order, but st.Mode is 0 for ACCESS SHARE.
+	mode := txn.AccessShare + txn.Mode(st.Mode)
 	if err := s.db.refuseOnStandby("LOCK TABLE"); err != nil && mode > txn.RowExclusive {
 		return err
 	}
@@ -46,7 +49,7 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 		if err == nil && s.tx.ExcludesWriters(rel.ID) {
 			err = s.tx.HoldProducers(ctx, rel.ID)
 		}
-		if err == nil { // the name may mean another relation by now
+		if err == nil { // DDL may have replaced the relation during the wait for the lock.
 			err = s.db.stores.CheckDefinitions(rel)
 		}
 		if err != nil {
@@ -65,7 +68,8 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 	return nil
 }
 
-// lockRelation takes the table lock that a statement needs on a relation. Outside a transaction it only waits until no conflicting lock is held.
+// lockRelation takes the table lock that a statement needs on a table, stream or sequence. Outside a transaction it keeps no lock, and only waits
+// until no conflicting lock is held.
 func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {
 	if rel.Kind != catalog.Table && rel.Kind != catalog.Stream && rel.Kind != catalog.Sequence {
 		return nil

@@ -11,17 +11,18 @@ import (
 )
 
 // Temporary tables, views and sequences are private to their session, and never enter the log. A transaction changes them like any other
-// object. Its commit takes those changes out (takeTemporary), appends the rest, and then applies them locally (keepTemporary).
+// object. Its commit first removes those changes from the transaction (takeTemporary), then appends the other changes to the log, and finally
+// applies the removed changes on this node alone (keepTemporary).
 
-// temporaries are the session's temporary objects. records has the newest catalog record of each, and they overlay the shared catalog.
+// temporaries are the session's temporary objects. records has the newest catalog record of each, which overlay adds to the shared catalog.
 type temporaries struct {
 	records []*catalog.Record
-	// base is the shared snapshot, and merged is that snapshot with the records applied.
+	// base and merged cache the last call of overlay: base is the shared catalog snapshot, and merged is that snapshot with records applied.
 	base, merged *catalog.Snapshot
 }
 
-// overlay returns current with the session's temporary objects added. It returns the same snapshot until something changes, because plans are
-// valid for one snapshot.
+// overlay returns the catalog snapshot current with the session's temporary objects added. It returns the same pointer until either changes,
+// because a cached plan is valid only for the snapshot against which it was made.
 func (t *temporaries) overlay(current *catalog.Snapshot) *catalog.Snapshot {
 	if len(t.records) == 0 {
 		return current
@@ -30,7 +31,7 @@ func (t *temporaries) overlay(current *catalog.Snapshot) *catalog.Snapshot {
 		t.base, t.merged = current, current
 		for _, r := range t.records {
 			next, err := t.merged.With(r)
-			if err != nil { // Only a record with a topic can fail here, and these have none.
+			if err != nil { // With fails only for a record with a topic, and temporary objects have no topics.
 				panic(err)
 			}
 			t.merged = next
@@ -67,8 +68,8 @@ func (s *Session) checkTemporaryRoom(p temporaryPart) error {
 	return nil
 }
 
-// takeTemporary removes the changes of temporary objects from the transaction right before its commit, since they bypass the log. It applies
-// the ON COMMIT options to them.
+// takeTemporary removes the changes of temporary objects from the transaction right before its commit, since they bypass the log. It returns
+// them, adjusted for the ON COMMIT options of the temporary tables.
 func (s *Session) takeTemporary() temporaryPart {
 	var p temporaryPart
 	if _, ok := s.snapshot().Namespace(catalog.TemporarySchema); !ok {
@@ -95,15 +96,16 @@ func (s *Session) takeTemporary() temporaryPart {
 // keepTemporary applies the temporary part of a transaction once the transaction has committed.
 func (s *Session) keepTemporary(p temporaryPart) error {
 	t, store := &s.temporaries, s.db.o.Temporary
-	t.base = nil            // overlay must apply the records again.
-	if len(p.changed) > 0 { // first, because the rows from before may not fit a new unique index
+	t.base = nil // This invalidates the snapshot that overlay has cached.
+	// The rows are written before the DDL is applied, because the old rows may violate a new unique index.
+	if len(p.changed) > 0 {
 		if err := store.Write(p.changed); err != nil {
 			return err
 		}
 	}
 	for i, r := range p.defined {
 		if slices.ContainsFunc(p.defined[i+1:], func(later *catalog.Record) bool { return later.ID == r.ID }) {
-			continue // a later definition takes its place
+			continue // Only the last definition of each object is applied.
 		}
 		old := t.relation(r.ID)
 		at := slices.IndexFunc(t.records, func(have *catalog.Record) bool { return have.ID == r.ID })
@@ -142,7 +144,7 @@ func (s *Session) dropTemporary() error {
 	return s.db.dropTemporary(tables...)
 }
 
-// dropTemporary removes what is kept of temporary relations.
+// dropTemporary deletes the stored rows and the sequence counters of temporary relations.
 func (d *Database) dropTemporary(list ...*catalog.Relation) error {
 	var tables []*catalog.Relation
 	for _, r := range list {
@@ -160,7 +162,7 @@ func (d *Database) dropTemporary(list ...*catalog.Relation) error {
 	return d.o.Temporary.Drop(tables...)
 }
 
-// discardTemporary is DISCARD TEMP. In a transaction block it is undone by a rollback.
+// discardTemporary implements DISCARD TEMP. In a transaction block or a routine it runs as DDL, so that a rollback undoes it.
 func (s *Session) discardTemporary(ctx context.Context) error {
 	if !s.inExplicitBlock && !s.inRoutine() {
 		return s.dropTemporary()

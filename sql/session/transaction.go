@@ -17,45 +17,53 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// transaction is the state of the session's transaction. The zero value is no transaction.
+// This file has the state of a session's transaction, and the statements that control it: BEGIN, COMMIT, ROLLBACK, the savepoint statements and
+// SET TRANSACTION. Session.commit and Session.endTx (session.go) end a transaction.
+
+// transaction is the state of the session's transaction. The zero value means that no transaction is open.
 type transaction struct {
 	tx              *txn.Tx
-	writes          *write.Transaction // of tx; nil until it writes
-	admin           *admin.Procedures  // nil until one is called
-	inExplicitBlock bool               // in an explicit transaction block
+	writes          *write.Transaction // checks the constraints of tx; nil until it is needed
+	admin           *admin.Procedures  // nil until an administrative function is called
+	inExplicitBlock bool               // set between BEGIN and the end of the transaction
 	failed          bool
 	readOnly        bool
-	// readOnlyAt is the number of savepoints when the transaction became read-only. The mode ends with the last of them.
+	// readOnlyAt is the number of savepoints that were open when the transaction became read-only. The read-only mode ends when the innermost of
+	// those savepoints is released or rolled back to.
 	readOnlyAt int
-	// deferrable is only reported, and has no effect. A read-only transaction never fails to serialize, so it has nothing to wait for.
+	// deferrable is the DEFERRABLE mode, which SHOW reports but which has no effect. A read-only transaction never gets a serialization failure,
+	// so it need not wait for a safe snapshot.
 	deferrable bool
 	level      string // the isolation level, as SHOW returns it
-	hasQueried bool   // a statement has taken a snapshot, so the modes are fixed
+	hasQueried bool   // set once a statement has taken a snapshot, which fixes the isolation level
 	txStart    time.Time
-	txID       int64 // see transactionID; 0 until it is asked for
-	// hasTriedWrites says that a write or a lock may have seen the newest rows of a table, as an INSERT does that fails on a duplicate key.
-	// The session's later reads of views must include those rows. A commit that appends to the log ensures that, and clears the flag.
+	txID       int64 // the value of txid_current(); 0 until that is called
+	// hasTriedWrites is set once a write or a lock may have seen the newest rows of a table, as an INSERT does that fails on a duplicate key. The
+	// session's later reads of materialized views must include those rows, so endTx advances the read position to the end of the log. A commit
+	// that appends to the log advances that position itself, and clears the flag.
 	hasTriedWrites bool
-	// refreshed are the materialized views whose query runs in place of their rows, because REFRESH has followed a change of their inputs.
-	// notifiedOfStaleViews is set once the client has been told that a view lacks the transaction's changes.
+	// refreshed are the materialized views that the transaction has refreshed after changing their inputs. Its queries run the definitions of
+	// these views instead of reading their stored rows. notifiedOfStaleViews is set once the client has been told that a view lacks the
+	// transaction's changes.
 	refreshed            []delta.RelationID
 	notifiedOfStaleViews bool
-	used                 []*catalog.Relation // on a follower, the relations that it has locked
+	used                 []*catalog.Relation // on a follower, the relations that the transaction has locked
 	deferred             deferredTriggers
 }
 
-// Group says that the statements up to the next Sync came as one text: see sql.Session.
+// Group implements sql.Session. It notes that the statements up to the next Sync came as one query text, and so form an implicit transaction
+// block.
 func (s *Session) Group() { s.inMultiStatement = true }
 
-// Pipeline implements sql.Session.
+// Pipeline implements sql.Session. It opens the implicit transaction that the statements up to the next Sync share.
 func (s *Session) Pipeline() { s.begin() }
 
-// inBlock reports whether the next statement shares its transaction with others.
+// inBlock reports whether the next statement shares its transaction with others: after BEGIN, in a multi-statement text, or in a routine.
 func (s *Session) inBlock() bool { return s.inExplicitBlock || s.inMultiStatement || s.inRoutine() }
 
 func (s *Session) hasUncommittedWrites() bool { return s.tx != nil && s.tx.Dirty() }
 
-// begin makes sure that a transaction is open.
+// begin returns the session's transaction, and starts one with the default modes if none is open.
 func (s *Session) begin() *txn.Tx {
 	if s.tx == nil {
 		s.level = s.parsedSettings().isolation
@@ -67,7 +75,8 @@ func (s *Session) begin() *txn.Tx {
 	return s.tx
 }
 
-// transactionID is txid_current(). It is the time in microseconds at which it was first asked for, made unique, so it rises across restarts.
+// transactionID implements txid_current(). The id is the time of the transaction's first call in microseconds, raised if necessary to be unique.
+// Ids therefore keep rising across restarts.
 func (s *Session) transactionID() int64 {
 	for s.txID == 0 {
 		last := s.db.lastTxID.Load()
@@ -78,8 +87,8 @@ func (s *Session) transactionID() int64 {
 	return s.txID
 }
 
-// startStatement opens the transaction if the statement shares it with others. Once a statement takes a snapshot, the isolation level and the
-// read-write mode can no longer be set.
+// startStatement opens the implicit transaction of a multi-statement text. It also notes when a statement takes a snapshot, because the
+// isolation level and the read-write mode can no longer be set after that.
 func (s *Session) startStatement(st plan.Statement) {
 	if s.inMultiStatement {
 		s.begin()
@@ -112,7 +121,7 @@ func (s *Session) controlTransaction(ctx context.Context, st *plan.Transaction) 
 	return s.savepoint(st)
 }
 
-// savepoint is SAVEPOINT, RELEASE and ROLLBACK TO.
+// savepoint implements SAVEPOINT, RELEASE and ROLLBACK TO.
 func (s *Session) savepoint(st *plan.Transaction) (*result, error) {
 	switch st.Kind {
 	case plan.Savepoint:
@@ -169,7 +178,7 @@ func (s *Session) beginBlock(st *plan.Transaction) error {
 		s.warn(codes.ActiveSQLTransaction, "there is already a transaction in progress")
 	}
 	s.begin()
-	if err := s.setModes(st); err != nil { // As in PostgreSQL, a BEGIN that fails opens no block, which the client would have to end.
+	if err := s.setModes(st); err != nil { // As in PostgreSQL, a failed BEGIN opens no block, so the client need not send ROLLBACK.
 		return err
 	}
 	s.inExplicitBlock = true
@@ -192,8 +201,9 @@ func (s *Session) setModes(st *plan.Transaction) error {
 	return nil
 }
 
-// endBlock implements COMMIT and ROLLBACK. Outside a block they still end the implicit transaction of the earlier statements in the same
-// message, because a client that sees COMMIT may rely on those statements. AND CHAIN begins another transaction with the same modes.
+// endBlock implements COMMIT and ROLLBACK. Outside a transaction block they still end the implicit transaction of the earlier statements in the
+// same message, because a client that sees COMMIT succeed may assume that those statements are committed. AND CHAIN begins another transaction
+// with the same modes.
 func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, error) {
 	if !s.inExplicitBlock {
 		if st.Chain {
@@ -221,7 +231,8 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 	return command(tag), nil
 }
 
-// transactionMode returns the value of a setting that is a mode of the transaction. It reports false for any other setting.
+// transactionMode returns the value of transaction_isolation, transaction_read_only or transaction_deferrable, which belong to the transaction
+// instead of the session's settings. It reports false for any other name.
 func (s *Session) transactionMode(name string) (string, bool) {
 	switch lower(name) {
 	case "transaction_isolation":
@@ -244,7 +255,7 @@ func onOff(on bool) string {
 	return "off"
 }
 
-// setMode changes a mode of the open transaction.
+// setMode applies a SET or RESET of transaction_isolation, transaction_read_only or transaction_deferrable to the open transaction.
 func (s *Session) setMode(st *plan.Set) (err error) {
 	name, value := lower(st.Name), st.Value
 	if st.Default {
@@ -259,7 +270,7 @@ func (s *Session) setMode(st *plan.Set) (err error) {
 	case name == "transaction_deferrable":
 		s.deferrable = value == "on"
 		return nil
-	case st.Default && s.db.o.Standby: // RESET does not ask for read-write mode.
+	case st.Default && s.db.o.Standby: // A follower refuses read-write mode, but RESET transaction_read_only must not fail there.
 		return nil
 	}
 	return s.setReadOnly(value == "on")
@@ -300,14 +311,15 @@ func (s *Session) setReadOnly(on bool) error {
 	return nil
 }
 
-// endReadOnly ends a READ ONLY that was set inside the nth savepoint, which is released or rolled back.
+// endReadOnly is called when the nth savepoint is released or rolled back to. It ends the read-only mode if that was set after this savepoint.
 func (s *Session) endReadOnly(n int) {
 	if s.readOnlyAt >= n {
 		s.readOnly, s.readOnlyAt = false, 0
 	}
 }
 
-// inReadOnly reports whether the statement's transaction, open or not yet, is read-only.
+// inReadOnly reports whether the next statement runs in read-only mode. That is always so on a follower and with miracledb.as_of. If no
+// transaction is open, default_transaction_read_only decides.
 func (s *Session) inReadOnly() bool {
 	if s.db.o.Standby || s.inPast() {
 		return true
@@ -335,7 +347,8 @@ var (
 	errIdle     = errs.SQL("57P05", "terminating connection due to idle-session timeout")
 )
 
-// Patience returns the idle timeout and its error. See sql.Session.
+// Patience implements sql.Session. It returns how long the client may stay idle, or zero for no limit, and the error with which the connection
+// is then closed.
 func (s *Session) Patience() (time.Duration, error) {
 	if s.inExplicitBlock {
 		return s.parsedSettings().idleInTxTimeout, errIdleInTx

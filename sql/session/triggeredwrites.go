@@ -26,7 +26,7 @@ func assignedColumns(list []plan.SetColumn) (columns []int) {
 	return columns
 }
 
-// eventsOf returns what a statement may do to its target, and the columns that it may update.
+// eventsOf returns the trigger events (insert, update, delete) that a statement may cause on its target, and the columns that it may update.
 func eventsOf(st plan.Statement) (events catalog.Event, assigned []int) {
 	switch st := st.(type) {
 	case *plan.Insert:
@@ -76,7 +76,7 @@ func (s *frame) endWrites(ctx context.Context, st *write.Statement) error {
 	return st.End(ctx)
 }
 
-// truncateWithTriggers is TRUNCATE with its triggers.
+// truncateWithTriggers implements TRUNCATE, including its BEFORE and AFTER triggers.
 func (s *frame) truncateWithTriggers(ctx context.Context, st *plan.Truncate) (err error) {
 	if s.triggers == nil {
 		return s.truncate(ctx, st)
@@ -121,7 +121,7 @@ func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
 	return nil, errs.SQL(codes.FeatureNotSupported, "MERGE, ON CONFLICT and WHERE CURRENT OF are not supported on a view with INSTEAD OF triggers")
 }
 
-// writeView hands the rows of a statement to the INSTEAD OF triggers of a view.
+// writeView runs an INSERT, UPDATE or DELETE on a view, by passing each row to the view's INSTEAD OF triggers.
 func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification, args []row.Value) (*result, error) {
 	c, err := p.compiled(func() (*compiledWrite, error) { return compileViewWrite(m) })
 	if err != nil {
@@ -179,7 +179,8 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	return ret.result(p, tag+" "+strconv.FormatInt(n, 10)), nil
 }
 
-// isObserved reports whether a trigger, or the function of a default, must see each row before the next is computed.
+// isObserved reports whether a trigger or a user-defined function in a column default may notice which rows have been inserted so far. Each row
+// must then be inserted before the next is computed.
 func (l *loader) isObserved() bool {
 	for i, computed := range l.defaults {
 		if computed != nil && catalog.CalledIn(l.w.Relation.Columns[i].Default) != nil {

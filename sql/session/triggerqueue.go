@@ -8,13 +8,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// foreignKeyTrigger begins the names of the triggers by which PostgreSQL enforces foreign keys. The triggers of a row run in the order of
-// their names, so one whose name sorts before it precedes the row's foreign keys.
+// This file queues the AFTER triggers of a statement while it writes rows. At the end of the statement, sql/write takes them from the queue with
+// Next and FireNext, and enforces the foreign keys between them, in the order that PostgreSQL has.
+
+// foreignKeyTrigger is the prefix of the names of the internal triggers by which PostgreSQL enforces foreign keys. The triggers of a row run in
+// the order of their names, so a user's trigger whose name sorts before this prefix must run before the row's foreign keys are enforced.
 const foreignKeyTrigger = "RI_ConstraintTrigger"
 
-// triggerQueue has the AFTER triggers of a statement that are due, for all relations and in the order in which they run.
+// triggerQueue has the pending AFTER triggers of a statement, for all relations and in the order in which they run.
 type triggerQueue struct {
-	// head is the first trigger, unless the queue is empty. The others are in rest, which may spill to disk.
+	// head is the first trigger, and is valid unless the queue is empty. The others are in rest, which may spill to disk. queued and taken count
+	// the calls of push and pop.
 	head          queuedTrigger
 	rest          *exec.Spool
 	queued, taken int64
@@ -24,12 +28,13 @@ type triggerQueue struct {
 
 // queuedTrigger is one run of a trigger.
 type queuedTrigger struct {
-	// before is the number of a change in the transaction. The trigger runs before the foreign keys of that change are processed.
+	// before orders the trigger among the foreign key checks. The transaction's row changes are numbered, and the trigger runs before the foreign
+	// keys of the change with this number are enforced.
 	before int
-	// event and trigger are indexes in triggerRunner.events, and in the triggers of that event's relation.
+	// event is an index into triggerRunner.events, and trigger is an index into the list of triggers of that event's relation.
 	event, trigger int
-	// conclusion is 0 for a row-level trigger. A statement-level trigger may be queued several times, and conclusion counts them, so that
-	// only the last runs.
+	// conclusion is 0 for a row-level trigger. For a statement-level trigger it is the value of triggerEvent.concluded when the trigger was queued.
+	// Such a trigger may be queued several times, and only the entry with the final value runs.
 	conclusion int64
 	old, next  row.Value
 }
@@ -72,8 +77,8 @@ func (q *triggerQueue) close() {
 	*q = triggerQueue{}
 }
 
-// After queues the AFTER triggers of a row, and adds the row to the transition tables. The transaction's changes for that row have the
-// numbers in [from, to).
+// After queues the row-level AFTER triggers for one changed row, and adds the row to the transition tables. The transaction numbers its changes,
+// and [from, to) are the numbers of those for this row.
 func (f *triggerRunner) After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error {
 	c := rowChange(assigned, old, next)
 	on := f.find(rel, c.event)
@@ -113,12 +118,13 @@ func (f *triggerRunner) Conclude(rel *catalog.Relation, events catalog.Event) er
 	return nil
 }
 
-// Next implements write.Triggers.
+// Next implements write.Triggers. It returns the number of the row change before whose foreign key checks the first queued trigger must run.
+// queued is false if the queue is empty.
 func (f *triggerRunner) Next() (before int, queued bool) {
 	return f.queue.head.before, !f.queue.empty()
 }
 
-// FireNext implements write.Triggers.
+// FireNext implements write.Triggers. It runs the first queued trigger, unless that is a statement-level trigger that was queued again later.
 func (f *triggerRunner) FireNext() error {
 	t, err := f.queue.pop()
 	if err != nil {
@@ -132,7 +138,7 @@ func (f *triggerRunner) FireNext() error {
 	return err
 }
 
-// finish runs the queued triggers of a statement that has no rows for foreign keys to act on.
+// finish runs all queued triggers. It is for statements without foreign key checks between the triggers, such as TRUNCATE or a write to a view.
 func (f *triggerRunner) finish() error {
 	defer f.reset()
 	for !f.queue.empty() {

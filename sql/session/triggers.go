@@ -15,13 +15,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// relationTriggers are the triggers of a relation, ready to run.
+// This file compiles the triggers of a relation (relationTriggers), and runs them for one statement (triggerRunner).
+
+// relationTriggers are the compiled triggers of a relation.
 type relationTriggers struct {
 	rel  *catalog.Relation
 	list []trigger
-	// visible are the columns that OLD and NEW have.
+	// visible are the indexes of the relation's columns that are not hidden. OLD and NEW consist of these columns.
 	visible []int
-	// observesInserts says that a trigger may notice which rows of an INSERT have been written so far.
+	// observesInserts is set if a trigger may notice which rows of an INSERT have been written so far. The rows cannot be inserted in batches then.
 	observesInserts bool
 }
 
@@ -29,7 +31,7 @@ type trigger struct {
 	*catalog.TriggerDef
 	function *routine.Function
 	when     expr.Predicate // nil if there is no WHEN condition
-	// columns are those of UPDATE OF, and those that its generated columns are computed from.
+	// columns are the indexes of the columns in UPDATE OF. For a generated column, they also include the columns from which it is computed.
 	columns []int
 }
 
@@ -59,7 +61,7 @@ func (s *Session) triggersOf(rel *catalog.Relation) (*relationTriggers, error) {
 
 // mayReadTablesBetweenRows reports whether a row-level trigger may run a query while its statement is still writing rows.
 func (t *trigger) mayReadTablesBetweenRows(snap *catalog.Snapshot) bool {
-	if catalog.CalledIn(t.When) != nil { // The condition of an AFTER trigger is evaluated at once too.
+	if catalog.CalledIn(t.When) != nil { // WHEN calls a function, and is evaluated when the row is written, even for an AFTER trigger.
 		return true
 	}
 	return t.Timing == catalog.Before && bind.MayUseTables(snap, t.function.Def)
@@ -99,7 +101,7 @@ func (t *trigger) compile(def *catalog.TriggerDef, rel *catalog.Relation, snap *
 	return err
 }
 
-// record returns a row, which may be nil, as a value of the relation's row type.
+// record converts a stored row to the value of OLD or NEW, which lacks the hidden columns. A nil row gives NULL.
 func (r *relationTriggers) record(stored row.Row) row.Value {
 	if stored == nil {
 		return row.Null
@@ -111,36 +113,38 @@ func (r *relationTriggers) record(stored row.Row) row.Value {
 	return row.NewRecord(fields)
 }
 
-// triggerRunner runs the triggers of one statement, including those caused by its WITH and by the ON DELETE and ON UPDATE actions of its foreign
-// keys. It implements write.Triggers. Announce runs the statement-level BEFORE triggers and Before the row-level ones. After and Conclude
-// queue the row-level and statement-level AFTER triggers, which run at the end of the statement (triggerqueue.go). A deferred constraint
-// trigger is then set aside until the commit or SET CONSTRAINTS (deferredtriggers.go).
+// triggerRunner runs the triggers of one statement, including those caused by its WITH and by the ON DELETE and ON UPDATE actions of foreign
+// keys. It implements write.Triggers.
+//
+// The method Announce runs the statement-level BEFORE triggers, and Before runs the row-level ones. After queues the row-level AFTER triggers,
+// and Conclude queues the statement-level ones. The queue runs at the end of the statement (triggerqueue.go). A deferred constraint trigger is
+// then set aside until the commit or SET CONSTRAINTS (deferredtriggers.go).
 type triggerRunner struct {
 	s    *Session
 	ectx *expr.Ctx
-	// replica is session_replication_role = replica.
+	// replica is set if session_replication_role is replica.
 	replica bool
-	// events has each kind of change to each relation, in the order of the calls of Announce.
+	// events has an entry for each relation and kind of change (such as INSERT) in the statement, in the order in which Announce has added them.
 	events []*triggerEvent
 	queue  triggerQueue
-	// transitionBytes is the memory of transition tables.
+	// transitionBytes is the size of the rows in the transition tables of all events.
 	transitionBytes int64
 }
 
-// triggerEvent is one kind of change to one relation, with its transition tables.
+// triggerEvent is the state of one kind of change, such as UPDATE, to one relation within a statement. old and next are its transition tables.
 type triggerEvent struct {
 	*relationTriggers
-	number    int // in triggerRunner.events
+	number    int // its index in triggerRunner.events
 	event     catalog.Event
 	assigned  []int
 	old, next []row.Value
-	// closed says that a trigger has read the transition tables. Later rows belong to a new event, as in PostgreSQL.
+	// closed is set once a trigger has read the transition tables. As in PostgreSQL, later changes then start new ones, in a new triggerEvent.
 	closed bool
-	// concluded counts how often the AFTER triggers of the statement were queued. Only those of the last time run.
+	// concluded counts how often the statement-level AFTER triggers have been queued for this event. Only the entries queued last are run.
 	concluded int64
 }
 
-// find returns the newest event of a kind, or nil.
+// find returns the newest entry of f.events for a relation and a kind of change, or nil.
 func (f *triggerRunner) find(rel *catalog.Relation, event catalog.Event) *triggerEvent {
 	for _, e := range slices.Backward(f.events) {
 		if e.rel.ID == rel.ID && e.event == event {
@@ -150,7 +154,7 @@ func (f *triggerRunner) find(rel *catalog.Relation, event catalog.Event) *trigge
 	return nil
 }
 
-// reset forgets all events. f may be nil.
+// reset discards the queued triggers and the transition tables. f may be nil.
 func (f *triggerRunner) reset() {
 	if f == nil || f.events == nil {
 		return
@@ -160,7 +164,8 @@ func (f *triggerRunner) reset() {
 	f.events, f.transitionBytes = nil, 0
 }
 
-// triggerChange is a row before and after an event. Both are nil for the triggers of a statement.
+// triggerChange is the change for which triggers are fired. old and next are the row before and after it, and are both nil for statement-level
+// triggers. assigned are the columns that an UPDATE sets.
 type triggerChange struct {
 	event     catalog.Event
 	assigned  []int
@@ -177,13 +182,14 @@ func rowChange(assigned []int, old, next row.Row) triggerChange {
 	return c
 }
 
-// eachDue calls fn with the index of each trigger with the given timing that a change fires.
+// eachDue calls fn with the index in on.list of each trigger that must fire for the change c: it has the given timing, is enabled, matches the
+// change, and passes its WHEN condition.
 func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c triggerChange, fn func(i int) error) (err error) {
 	for i := 0; i < len(on.list) && err == nil; i++ {
 		t := &on.list[i]
 		due := t.Timing == timing && t.isEnabled(f.replica) && t.matches(&c)
 		if due && t.when != nil {
-			// WHEN reads one row: OLD as a record, OLD's columns, NEW as a record, and NEW's columns.
+			// The WHEN condition is compiled against a single row, which has OLD as a record, OLD's columns, NEW as a record, and NEW's columns.
 			half := 1 + len(on.rel.Columns)
 			both := make(row.Row, 2*half)
 			both[0], both[half] = on.record(c.old), on.record(c.next)
@@ -198,18 +204,19 @@ func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, 
 	return err
 }
 
-// isEnabled interprets pg_trigger.tgenabled. replica is session_replication_role = replica.
+// isEnabled reports whether the trigger fires, by the codes of pg_trigger.tgenabled. replica is set if session_replication_role is replica.
 func (t *trigger) isEnabled(replica bool) bool {
 	switch t.Enabled {
-	case "O": // origin
+	case "O": // ENABLE, the default
 		return !replica
-	case "R": // replica
+	case "R": // ENABLE REPLICA
 		return replica
 	}
-	return t.Enabled == "A" // always
+	return t.Enabled == "A" // ENABLE ALWAYS
 }
 
-// matches reports whether a change has the trigger's event and level, and assigns one of the columns of its UPDATE OF, if it has any.
+// matches reports whether a change is of a kind and a level (row or statement) for which the trigger is defined. For a trigger with UPDATE OF,
+// an update must also assign one of the listed columns.
 func (t *trigger) matches(c *triggerChange) bool {
 	isRowChange := c.old != nil || c.next != nil
 	if t.Events&c.event == 0 || t.PerRow != isRowChange {
@@ -221,10 +228,10 @@ func (t *trigger) matches(c *triggerChange) bool {
 	return slices.ContainsFunc(c.assigned, func(column int) bool { return slices.Contains(t.columns, column) })
 }
 
-// run fires trigger i of an event and returns its result, or sets the trigger aside if it is deferred.
+// run fires the trigger on.list[i] and returns its result. A deferred constraint trigger is queued for the commit instead.
 func (f *triggerRunner) run(on *triggerEvent, i int, old, next row.Value) (row.Value, error) {
 	t := &on.list[i]
-	if t.Function == catalog.SuppressUpdates { // the built-in suppress_redundant_updates_trigger
+	if t.Function == catalog.SuppressUpdates { // This is the built-in suppress_redundant_updates_trigger, which skips unchanged rows.
 		if bytes.Equal(row.EncodeRow(nil, old.List()), row.EncodeRow(nil, next.List())) {
 			return row.Null, nil
 		}
@@ -247,7 +254,8 @@ func (s *Session) fire(ectx *expr.Ctx, function *routine.Function, e *routine.Fi
 	return function.Fire(ectx, e)
 }
 
-// Announce runs the BEFORE triggers of the statement, once for each relation and event.
+// Announce registers that the statement may cause an event on a relation, and runs the statement-level BEFORE triggers. A repeated call does
+// nothing, unless a trigger has read the event's transition tables since.
 func (f *triggerRunner) Announce(rel *catalog.Relation, event catalog.Event, assigned []int) error {
 	if e := f.find(rel, event); e != nil && !e.closed {
 		return nil
@@ -267,13 +275,13 @@ func (f *triggerRunner) Announce(rel *catalog.Relation, event catalog.Event, ass
 	})
 }
 
-// ObservesInserts implements write.Triggers.
+// ObservesInserts implements write.Triggers. It reports whether a trigger may notice which rows the statement has inserted so far.
 func (f *triggerRunner) ObservesInserts(rel *catalog.Relation) bool {
 	return f.find(rel, catalog.OnInsert).observesInserts
 }
 
-// BeginAction implements write.Triggers. The ON DELETE or ON UPDATE action that follows runs as the relation's owner, one trigger level
-// deeper.
+// BeginAction implements write.Triggers. It is called before the ON DELETE or ON UPDATE action of a foreign key of rel. Until end is called, the
+// session acts as the owner of rel, and pg_trigger_depth() is one higher.
 func (f *triggerRunner) BeginAction(rel *catalog.Relation) (end func()) {
 	s := f.s
 	s.routines.triggerDepth++
@@ -288,8 +296,8 @@ func (f *triggerRunner) BeginAction(rel *catalog.Relation) (end func()) {
 	}
 }
 
-// Before runs the BEFORE triggers of a row, or for a view its INSTEAD OF triggers. They may change next. It reports false if a trigger
-// returns NULL, which skips the row.
+// Before runs the row-level BEFORE triggers, or for a view the INSTEAD OF triggers. They may modify the new row, next, in place. Before reports
+// false if a trigger returns NULL, which skips the row.
 func (f *triggerRunner) Before(rel *catalog.Relation, assigned []int, old, next row.Row) (bool, error) {
 	c, timing := rowChange(assigned, old, next), catalog.Before
 	on := f.find(rel, c.event)

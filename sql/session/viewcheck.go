@@ -10,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/sql/write"
 )
 
-// viewCheck is what WITH CHECK OPTION demands, compiled.
+// viewCheck is the compiled condition of a view WITH CHECK OPTION, which every row written through the view must satisfy.
 type viewCheck struct {
 	view string
 	cond expr.Predicate

@@ -15,11 +15,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// writer changes rows of one table inside the session's transaction, by expressions of a statement.
+// This file connects a session with sql/write, which changes rows and checks constraints. It also compiles and evaluates ON CONFLICT.
+
+// writer changes the rows of one table for one statement. ectx is the context in which the statement's expressions are evaluated.
 type writer struct {
 	*write.Table
 	ectx *expr.Ctx
-	// changesAtRow is how many changes the transaction had when an UPDATE came to its current row.
+	// changesAtRow is the number of row changes that the transaction had made when an UPDATE reached its current row. It lets the UPDATE detect
+	// that a function in its SET clause has changed the same row.
 	changesAtRow int
 }
 
@@ -33,7 +36,7 @@ func (s *Session) writeTx() *write.Transaction {
 		}
 		s.writes = s.db.writes.Transaction(tx, s.writeSettings)
 		if s.parsedSettings().Route != "row" {
-			tx.CommitTime = s.txStart // With the time known, bulk inserts can encode their records before the commit.
+			tx.CommitTime = s.txStart // Records carry the commit time. Fixing it here lets a bulk insert encode them before the commit.
 		}
 	}
 	return s.writes
@@ -44,6 +47,7 @@ func (s *Session) beginWriteStatement(origin write.Origin) *write.Statement {
 	return s.writeTx().Statement(origin)
 }
 
+// writer locks a table for writing, and returns a writer for the running statement. It fails if DDL has changed the table since planning.
 func (s *Session) writer(rel *catalog.Relation, ectx *expr.Ctx) (*writer, error) {
 	st := s.beginWriteStatement(write.SQL)
 	if s.inReadOnly() && !rel.Temporary() {
@@ -68,7 +72,7 @@ func (s *frame) concludeWrites(ctx context.Context, w *writer) error {
 	return s.endWrites(ctx, w.Statement)
 }
 
-// setConstraints is SET CONSTRAINTS.
+// setConstraints implements SET CONSTRAINTS.
 func (s *Session) setConstraints(ctx context.Context, st *plan.SetConstraints) error {
 	if !s.inExplicitBlock && !s.inRoutine() {
 		s.warn(codes.NoActiveSQLTransaction, "SET CONSTRAINTS can only be used in transaction blocks")
@@ -115,7 +119,8 @@ func compileConflict(st *plan.OnConflict, q *subqueries) (*onConflict, error) {
 	return c, err
 }
 
-// toConflict returns the clause in the form that write.Table.Insert takes, or nil if c is nil. The result sets *updated when it changes a row.
+// toConflict returns the ON CONFLICT clause in the form that write.Table.Insert takes, or nil if c is nil. For DO UPDATE, its callback Resolve
+// computes the updated row, and sets *updated to true when it does.
 func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Relation, ectx *expr.Ctx, updated *bool) *write.Conflict {
 	if c == nil {
 		return nil
