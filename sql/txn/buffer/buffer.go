@@ -13,15 +13,16 @@ import (
 )
 
 const (
-	// valueBytes is about what a decoded value takes beside its text.
+	// valueBytes is the approximate memory that a decoded value takes in addition to its encoded bytes.
 	valueBytes = 40
-	// The strides are the distances in bytes between the entries of Buffer.starts, and so bound the scan for a change by its number.
+	// memoryStride and diskStride are the least distances in bytes between the entries of Buffer.starts, for records in memory and on disk. They
+	// bound how far a read must scan to find a change by its number.
 	memoryStride = 512
 	diskStride   = 32 << 10
 )
 
-// Buffer is the changes of one transaction: a sequence of encoded records, whose older part may be on disk, and an index from each key to
-// its last record. One goroutine uses it, except for Locks.
+// Buffer holds the uncommitted changes of one transaction. It consists of a sequence of encoded records, whose older part may be on disk, and
+// an index from each key to its last record. Only one goroutine may use it, except that others may call the method Locks.
 type Buffer struct {
 	space       *spill.Space
 	indexMemory limit.Bytes
@@ -29,11 +30,11 @@ type Buffer struct {
 	index       *spill.Index // nil until a key is set
 	scratch     []byte
 	count       int
-	// starts is a sparse index from the numbers of changes to their offsets. The entries starts[:sparse] point to records on disk, and are
-	// at least diskStride apart.
+	// starts is a sparse index from the sequence number of a change to the offset of its record. Its first entries, starts[:sparse], point to
+	// records on disk, and have been thinned out to be at least diskStride apart.
 	starts []place
 	sparse int
-	// size is the Size of all records, and spilledSize that of those on disk.
+	// size is the estimated memory that all records take when decoded, and spilledSize is the part of that for the records on disk.
 	size, spilledSize int64
 	large             bool
 
@@ -41,41 +42,44 @@ type Buffer struct {
 	redefined   []redefinition
 	snapshots   []*Snapshot
 	orders      orders
-	// watched is the end of the records at the last call of Watch. revised says that a record below it has been replaced, undone or redefined.
+	// watched is the end offset of the records at the last call of Watch. revised is set once a change before that offset has been replaced by a
+	// later change of its row, rolled back, or affected by DDL.
 	watched int64
 	revised bool
 }
 
-// place is the number of a change and the offset of its record.
+// place locates a change, by its sequence number and the offset of its record.
 type place struct {
 	number int
 	offset int64
 }
 
-// New returns an empty Buffer. Once it has spilled, its index takes at most about indexMemory.
+// New returns an empty Buffer. Once Spill has been called, the index of its keys takes at most about indexMemory bytes of memory.
 func New(space *spill.Space, indexMemory limit.Bytes) *Buffer {
 	return &Buffer{space: space, indexMemory: indexMemory, records: space.NewLog("changes")}
 }
 
-// Count is the number of changes, with those of dropped relations.
+// Count returns the number of changes, including those of relations that the transaction has dropped since.
 func (b *Buffer) Count() int { return b.count }
 
-// Size is about how many bytes the records in memory take once they are decoded.
+// Size returns the approximate number of bytes that the records in memory take once they are decoded.
 func (b *Buffer) Size() int64 { return b.size - b.spilledSize }
 
-// Memory is Size plus the B-trees that sort the changes for index scans.
+// Memory returns Size plus the memory of the B-trees that sort the changes for index scans.
 func (b *Buffer) Memory() limit.Bytes { return limit.Bytes(b.Size() + b.orders.bytes()) }
 
 // Large reports whether Spill has been called.
 func (b *Buffer) Large() bool { return b.large }
 
-// Stored is the committed row that the heap has at a key. It is valid only if Known is set. Row is nil if the heap has no row there.
+// Stored is the encoded, committed row that a table has at a key. Known is false if the caller has not looked the row up, and Row is then
+// meaningless. Otherwise Row is nil if the table has no row at that key.
 type Stored struct {
 	Known bool
 	Row   []byte
 }
 
-// Write adds a change, and keeps no reference to its memory. stored is used only for the first change of a row.
+// Write adds a change, and keeps no reference to its memory. stored is the committed row at the change's key, if the caller knows it. It is kept
+// only with the first change of a row, for Replaced.
 func (b *Buffer) Write(c *Change, stored Stored) (err error) {
 	e := entry{last: nowhere}
 	if c.Relation.Keyed() {
@@ -86,13 +90,14 @@ func (b *Buffer) Write(c *Change, stored Stored) (err error) {
 	return b.write(c, stored, e)
 }
 
-// WriteUnused is Write without the lookup of the key. The row must have no key, or a key that has only been passed to LockUnused.
+// WriteUnused is like Write, but skips the index lookup for a key that the caller knows to be new. The row must have no key, or a key that has
+// only been passed to LockUnused. locks are the lock modes to keep for that key.
 func (b *Buffer) WriteUnused(c *Change, stored Stored, locks Locks) error {
 	return b.write(c, stored, entry{nowhere, locks})
 }
 
-// write appends the record of a change, whose key has the index entry e. The first change of a row keeps the heap's bytes as its old row if
-// they are known, so that the commit can pass them on (Replaced).
+// write appends the record of a change. e is the current index entry of the change's key. If this is the row's first change and the committed
+// row is known, the record keeps that row's stored bytes as its old row, so that the commit can pass them on (Replaced).
 func (b *Buffer) write(c *Change, stored Stored, e entry) error {
 	kind, owner := byte(plainChange), b.definitionOf(c.Relation)
 	if stored.Known && e.last == nowhere && (stored.Row == nil) == (c.Old == nil) {
@@ -123,9 +128,9 @@ func (b *Buffer) write(c *Change, stored Stored, e entry) error {
 	return nil
 }
 
-// Claim notes that the row at key takes a value of a unique index.
+// Claim records that the row with the given key now has the given value in a unique index. Last finds the record by the index and the value.
 func (b *Buffer) Claim(index delta.RelationID, value, key []byte) error {
-	const claimValues = 4 // A claim and its lock take about as much memory as this many row values.
+	const claimValues = 4 // For Size, such a record and its lock count as this many row values.
 	e, err := b.entry(index, value)
 	if err != nil {
 		return err
@@ -138,7 +143,7 @@ func (b *Buffer) Claim(index delta.RelationID, value, key []byte) error {
 
 func (b *Buffer) emptyScratch() []byte { return slices.Grow(b.scratch[:0], 256) }
 
-// add appends a record and returns its offset. values is the number of its row values, for Size.
+// add appends a record and returns its offset. values is the number of column values in the record, from which Size estimates its decoded size.
 func (b *Buffer) add(data []byte, values int) int64 {
 	at := b.records.End()
 	b.records.Add(data)
@@ -147,7 +152,7 @@ func (b *Buffer) add(data []byte, values int) int64 {
 	return at
 }
 
-// Spill moves the records to disk. An error loses nothing.
+// Spill moves the records that are in memory to disk. After an error, all changes can still be read.
 func (b *Buffer) Spill() error {
 	b.large = true
 	b.orders.inMemory = nil
@@ -177,14 +182,15 @@ func (b *Buffer) Mark() Mark {
 	return Mark{place{b.count, b.records.End()}, b.size, len(b.definitions), len(b.redefined)}
 }
 
-// Rollback returns the Buffer to the state that the Mark describes. It forgets the later changes, claimed unique values and redefinitions,
-// and removes them from open snapshots too. Locks stay. After an error the Buffer can only be closed.
+// Rollback returns the Buffer to the state that the Mark describes. It forgets the later calls of Write, Claim and Redefine, and removes their
+// changes from open snapshots too. Locks stay. After an error the Buffer can only be closed.
 func (b *Buffer) Rollback(to Mark) error {
 	if err := b.rollbackOrders(to.offset); err != nil {
 		return err
 	}
 	for r, err := range b.scan(to.offset, b.records.End()) {
-		if err == nil && r.previous < to.offset { // Only the first undone record of a key points to the record that remains.
+		// The index entry of a key must return to the key's last surviving record. Only the key's first undone record points to that one.
+		if err == nil && r.previous < to.offset {
 			err = b.unindex(&r)
 		}
 		if err != nil {
@@ -204,15 +210,17 @@ func (b *Buffer) Rollback(to Mark) error {
 	return nil
 }
 
-// Watch makes Revised report any later change to the records so far. A bulk insert calls it when it has encoded them before the commit.
+// Watch makes Revised report whether any change made so far is later replaced, rolled back or affected by DDL. A bulk insert calls it when it
+// encodes those changes for the log ahead of the commit, because that encoding would then be out of date.
 func (b *Buffer) Watch() { b.watched = b.records.End() }
 
-// Revised reports whether a change from before a call of Watch has since been replaced, undone or redefined.
+// Revised reports whether a change from before a call of Watch has since been replaced by a later change of its row, rolled back, or affected by
+// Redefine.
 func (b *Buffer) Revised() bool { return b.revised }
 
 func (b *Buffer) revise(offset int64) { b.revised = b.revised || offset < b.watched }
 
-// Close removes the files. The snapshots of a Buffer that has never spilled can still be read.
+// Close removes the Buffer's temporary files. If Spill has never been called there are none, and open snapshots can still be read.
 func (b *Buffer) Close() {
 	if !b.large {
 		return
@@ -222,7 +230,7 @@ func (b *Buffer) Close() {
 		b.index.Close()
 	}
 	if b.orders.entries != nil {
-		_ = b.orders.entries.Close() // Files that remain are removed at the next start.
+		_ = b.orders.entries.Close() // The server removes leftover temporary files when it starts.
 	}
 	b.orders = orders{}
 }

@@ -10,32 +10,33 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A transaction may alter or drop a table after it has changed rows of it. So each change refers to a definition, the version of the relation
-// under which it was written, and Redefine updates that one entry instead of the records.
+// A transaction may alter or drop a table after it has changed rows of it. So a record does not contain its table's schema, but refers to an
+// entry in Buffer.definitions, and Redefine updates that one entry instead of the records. Each entry also has statistics about its changes,
+// which let readers choose how to scan them.
 
-// definition is a version of a relation under which changes were written.
+// definition is one version of a relation's schema under which changes were written, with statistics about those changes.
 type definition struct {
-	rel     *catalog.Relation // the version by which they are read now
+	rel     *catalog.Relation // the schema with which the changes are decoded; Redefine replaces it
 	dropped bool
-	// The definition's changes lie between first and the offset end. count and rows are upper bounds of how many changes there are, and how
-	// many distinct rows they change.
+	// first is the place of the definition's first change, and end is the offset after its last. count is the number of its changes, and rows
+	// counts those that are the first change of their row. A rollback does not lower end, count and rows, so they are upper bounds.
 	first       place
 	end         int64
 	count, rows int
-	// repeats says that a row of the relation may have several changes.
+	// repeats is set if a row of the relation may have been changed more than once.
 	repeats bool
 	// unsorted says that the keys were not written in ascending order. lastKey is the key of the last change.
 	unsorted bool
 	lastKey  []byte
 }
 
-// redefinition is what a definition was before Redefine.
+// redefinition records the schema that the entry Buffer.definitions[position] had before a call of Redefine, so that Rollback can restore it.
 type redefinition struct {
 	position int
 	rel      *catalog.Relation
 }
 
-// definitionOf returns the position of a definition, which it adds if it is new.
+// definitionOf returns the index of rel's entry in b.definitions, and adds an entry if there is none.
 func (b *Buffer) definitionOf(rel *catalog.Relation) int {
 	repeats := false
 	for i := len(b.definitions) - 1; i >= 0; i-- {
@@ -52,7 +53,8 @@ func (b *Buffer) definitionOf(rel *catalog.Relation) int {
 	return len(b.definitions) - 1
 }
 
-// noteChange updates a definition's statistics for the record that was just added. previous is the offset of the change that it replaces.
+// noteChange updates the statistics in b.definitions[position] for the record that was just added. previous is the offset of the previous change
+// of the same key, or the constant nowhere.
 func (b *Buffer) noteChange(position int, key []byte, previous int64) {
 	d := &b.definitions[position]
 	d.end = b.records.End()
@@ -71,7 +73,7 @@ func (b *Buffer) noteChange(position int, key []byte, previous int64) {
 	}
 }
 
-// definitionsOf yields the definitions of a relation with their positions, oldest first, unless it is dropped.
+// definitionsOf yields a relation's entries in b.definitions with their indexes, oldest first. It yields none for a dropped relation.
 func (b *Buffer) definitionsOf(id delta.RelationID) iter.Seq2[int, *definition] {
 	return func(yield func(int, *definition) bool) {
 		for i := range b.definitions {
@@ -82,7 +84,8 @@ func (b *Buffer) definitionsOf(id delta.RelationID) iter.Seq2[int, *definition] 
 	}
 }
 
-// Redefine makes the changes of a relation be read under a new definition, so their rows get its added columns. A nil rel drops the changes.
+// Redefine applies DDL to the changes that the Buffer has for a relation. They are decoded with the schema rel from then on, so their rows get
+// any added columns. A nil rel means that the relation was dropped, and hides its changes.
 func (b *Buffer) Redefine(id delta.RelationID, rel *catalog.Relation) {
 	for i, d := range b.definitionsOf(id) {
 		b.redefined = append(b.redefined, redefinition{i, d.rel})
@@ -102,7 +105,7 @@ func (b *Buffer) rollbackDefinitions(to Mark) {
 	b.definitions = b.definitions[:to.definitions]
 }
 
-// Relations yields the definitions of the changed relations. A relation may come several times.
+// Relations yields the changed relations, except dropped ones. A relation is yielded once for each version of its schema that has changes.
 func (b *Buffer) Relations(yield func(*catalog.Relation) bool) {
 	for i := range b.definitions {
 		if d := &b.definitions[i]; !d.dropped && !yield(d.rel) {
@@ -119,7 +122,7 @@ func (b *Buffer) Empty() bool {
 	return true
 }
 
-// first returns the place of a relation's first change, or the end of the records.
+// first returns the number and offset of a relation's first change. Without a change, it returns those that the next record would get.
 func (b *Buffer) first(rel delta.RelationID) place {
 	for _, d := range b.definitionsOf(rel) {
 		return d.first

@@ -2,10 +2,11 @@ package buffer
 
 import "github.com/miracledb/miracledb/internal/delta"
 
-// A transaction's Buffer stores its changes as a sequence of records. This file is the index that finds the last record of a key. The same
-// entry also has the transaction's lock modes on that key, so that a huge number of row locks can move to disk with the index. Both are
-// packed into 64 bits: the record's offset plus one, above lockBits bits of modes. Subtracting nowhere (-1) adds that one, so a missing
-// entry, which reads as 0, means no record and no lock.
+// A transaction's Buffer stores its changes as a sequence of records. This file is the index that finds the last record of a key. An index
+// entry also has the transaction's lock modes on that key, so that a huge number of row locks can move to disk with the index.
+//
+// An entry is packed into 64 bits. The low lockBits bits have the lock modes, and the other bits have the record's offset plus one. A missing
+// entry, which reads as 0, therefore means no record and no lock. The code adds the one by subtracting the constant nowhere, which is -1.
 
 // Locks is a set of lock modes.
 type Locks uint16
@@ -14,7 +15,7 @@ const lockBits = 16
 
 // entry is what the index has for the key of a row, or for a value of a unique index.
 type entry struct {
-	last  int64 // the offset of its last record, or nowhere
+	last  int64 // the offset of the key's last record, or the constant nowhere (-1) if it has none
 	locks Locks
 }
 
@@ -33,7 +34,7 @@ func (b *Buffer) setEntry(id delta.RelationID, key []byte, e entry) {
 	b.index.Set(uint32(id), key, uint64(e.last-nowhere)<<lockBits|uint64(e.locks))
 }
 
-// boundIndex lets the index of a Buffer that has spilled move to disk.
+// boundIndex moves index entries to disk if they exceed their memory limit. It does nothing until Spill has been called.
 func (b *Buffer) boundIndex() error {
 	if !b.large || b.index == nil {
 		return nil
@@ -58,19 +59,20 @@ func (b *Buffer) unindex(r *Record) error {
 	return b.boundIndex()
 }
 
-// Uses reports whether a key has a record or a lock.
+// Uses reports whether the Buffer has a record or a lock for a key. id is the key's table or unique index.
 func (b *Buffer) Uses(id delta.RelationID, key []byte) (bool, error) {
 	e, err := b.entry(id, key)
 	return e != entry{last: nowhere}, err
 }
 
-// Locks returns the locks of a key. Once any key has been locked, other goroutines may call it.
+// Locks returns the lock modes that the transaction holds on a key. Other goroutines may call it once any key has been locked, because the index
+// exists from then on.
 func (b *Buffer) Locks(id delta.RelationID, key []byte) (Locks, error) {
 	e, err := b.entry(id, key)
 	return e.locks, err
 }
 
-// LockUnused locks a key for which Uses is false. It never touches the disk.
+// LockUnused locks a key that has no record and no lock yet (see Uses). It needs no lookup, so it never touches the disk.
 func (b *Buffer) LockUnused(id delta.RelationID, key []byte, locks Locks) {
 	b.setEntry(id, key, entry{nowhere, locks})
 }

@@ -15,8 +15,10 @@ import (
 )
 
 // An index scan must see the transaction's own rows in index order. This file keeps such an order for each index that a scan has used: a
-// B-tree for the records in memory, and a spill.Map for those on disk. An order is built when a scan first needs it, and each later scan adds
-// the changes since. So writes cost nothing extra. An order may have entries of replaced versions, which the reader must filter out.
+// B-tree for the records in memory (memoryOrder), and a spill.Map for those on disk (diskOrder). Snapshot.Entries merges the two.
+//
+// An order is built when a scan first needs it, and each later scan adds the changes made since, so writes cost nothing extra. An order may
+// have entries of other row versions than a Snapshot sees, which the caller of Entries must filter out.
 
 // order identifies a sort order: that of an index of a table, or of its primary key if index is nil.
 type order struct {
@@ -31,10 +33,10 @@ func (o order) id() delta.RelationID {
 	return o.index.ID
 }
 
-// difference returns the entries that a change removes and adds, as rows.ChangedEntries does. Every entry ends with the row's key, even in a
-// unique index, because a deferred constraint lets rows share a value.
+// difference returns the index entries that a change of a row removes and adds, as rows.ChangedEntries does. Every entry ends with the row's key,
+// even in a unique index, because a deferred constraint lets rows share a value until it is checked.
 func (o order) difference(before, after row.Row, key []byte) (gone, come [][]byte) {
-	if o.index == nil { // The only entry of a row is its key.
+	if o.index == nil { // In the order of the primary key, the only entry of a row is its key.
 		if after == nil {
 			return [][]byte{key}, nil
 		}
@@ -53,17 +55,17 @@ func (o order) difference(before, after row.Row, key []byte) (gone, come [][]byt
 
 const (
 	treeDegree = 16
-	// treeEntryBytes is about what an entry takes in a tree beside its bytes.
+	// treeEntryBytes is the approximate memory overhead of one entry in a B-tree.
 	treeEntryBytes = 80
 )
 
-// orders are the transaction's changes, sorted by each index that a scan has used. Each has a part for the records in memory, and one for
-// those on disk.
+// orders are the transaction's changes, sorted by each index that a scan has used. Each index has a memoryOrder for the records in memory, and a
+// diskOrder for the records on disk.
 type orders struct {
 	inMemory []*memoryOrder
-	onDisk   map[delta.RelationID]*diskOrder // by order.id
-	entries  *spill.Map                      // of all diskOrders; nil until there is one
-	prefixes uint32                          // how many diskOrders there have been
+	onDisk   map[delta.RelationID]*diskOrder // keyed by the id of the index, or of the table for its primary key
+	entries  *spill.Map                      // the entries of all diskOrders; nil until there is one
+	prefixes uint32                          // the last key prefix that was given to a diskOrder
 }
 
 func (all *orders) bytes() (n int64) {
@@ -73,14 +75,15 @@ func (all *orders) bytes() (n int64) {
 	return n
 }
 
-// ForgetOrders discards the sorted copies of the changes that index scans use. It must follow a rollback of definitions, because their ids
-// may be reused.
+// ForgetOrders discards the sorted copies of the changes that index scans use. It must be called after DDL has been rolled back, because the
+// copies are found by the ids of indexes and tables, and later DDL may reuse those ids.
 func (b *Buffer) ForgetOrders() {
 	b.orders.inMemory = nil
 	clear(b.orders.onDisk)
 }
 
-// version decodes a row for sorting. The order of the primary key needs none of its values.
+// version decodes a row so that its index entries can be computed. The order of the primary key needs no column values, so it gets an empty row
+// that only says that the row exists.
 func (o order) version(encoded []byte) (row.Row, error) {
 	switch {
 	case encoded == nil:
@@ -91,7 +94,7 @@ func (o order) version(encoded []byte) (row.Row, error) {
 	return rows.DecodeBorrowed(o.rel, encoded, nil)
 }
 
-// memoryOrder has the entries of the changes in memory up to an offset, and the keys of their rows.
+// memoryOrder is a B-tree that maps index entries to the keys of their rows. It covers the changes that are in memory, up to the offset end.
 type memoryOrder struct {
 	order
 	tree  *btreemap.BTreeMap[[]byte, []byte]
@@ -99,7 +102,8 @@ type memoryOrder struct {
 	bytes int64
 }
 
-// versions returns a row before and after a change. before is nil if the previous change lies below the offset from.
+// versions returns a row as the transaction's previous change of it has left it, and as the change r leaves it. The first result is nil if there
+// is no previous change at or after the offset from.
 func (b *Buffer) versions(o order, r *Record, from int64) (before, after row.Row, err error) {
 	var previous Record
 	if r.previous >= from {
@@ -114,8 +118,8 @@ func (b *Buffer) versions(o order, r *Record, from int64) (before, after row.Row
 	return before, after, err
 }
 
-// move makes a B-tree reflect the changes up to the offset to, by adding later changes or undoing them. If keep is set, replaced entries
-// stay for other snapshots.
+// move updates the B-tree of o so that it covers the changes up to the given offset. It adds later changes, or undoes those beyond the offset. If
+// keep is set, the entries of replaced row versions are not removed, because an open Snapshot may need them.
 func (b *Buffer) move(o *memoryOrder, to int64, keep bool) error {
 	var changes []Record
 	for r, err := range b.scan(min(o.end, to), max(o.end, to)) {
@@ -157,12 +161,13 @@ func (o *memoryOrder) replace(before, after row.Row, key []byte, keep bool) {
 	}
 }
 
-// rollbackOrders undoes the changes from an offset on in the sorted copies that index scans use. It must run before their records are
-// removed.
+// rollbackOrders undoes the changes at and after an offset in the sorted copies that index scans use. It reads the records of those changes, so
+// it must run before they are removed.
 func (b *Buffer) rollbackOrders(to int64) error {
 	for id, o := range b.orders.onDisk {
 		if to < o.removed && b.restoreEntries(o, to) != nil {
-			delete(b.orders.onDisk, id) // A rollback must work on a full disk. The next scan sorts again.
+			// A rollback must work on a full disk, so an order that cannot be repaired is dropped. The next scan builds it again.
+			delete(b.orders.onDisk, id)
 		}
 		o.end, o.removed = min(o.end, to), min(o.removed, to)
 	}
@@ -177,7 +182,8 @@ func (b *Buffer) rollbackOrders(to int64) error {
 	return nil
 }
 
-// memoryOrder returns a B-tree, sorted by an index, that has at least the changes in memory up to an offset.
+// memoryOrder returns the B-tree for an index, which it creates if necessary. It first adds the changes in memory up to the offset end. The tree
+// may have later changes too.
 func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
 	all := &b.orders
 	i := slices.IndexFunc(all.inMemory, func(o *memoryOrder) bool { return o.id() == by.id() })
@@ -190,18 +196,21 @@ func (b *Buffer) memoryOrder(by order, end int64) (*memoryOrder, error) {
 	return o, b.move(o, max(o.end, end), b.hasOtherSnapshots())
 }
 
-// hasOtherSnapshots reports, during the scan of a Snapshot, whether another one is open. That one may need the entries of older versions.
+// hasOtherSnapshots reports whether a Snapshot is open besides the one that is being scanned. Such a Snapshot may still need the index entries of
+// older row versions.
 func (b *Buffer) hasOtherSnapshots() bool { return len(b.snapshots) > 1 }
 
-// diskOrder has the entries of the changes on disk up to the offset end. They are stored in orders.entries under prefix. A removed entry
-// stays there with an empty value. Every change that has removed an entry begins below the offset removed.
+// diskOrder has the index entries of the changes on disk, up to the offset end. They are stored in the shared map orders.entries, with prefix
+// before each key. An entry is removed by giving it an empty value. All changes that have removed an entry lie before the offset in the field
+// removed, so a rollback to a later offset has no entries to restore.
 type diskOrder struct {
 	order
 	prefix       []byte
 	end, removed int64
 }
 
-// diskOrder returns all changes on disk, sorted by an index, for the snapshot that ends at an offset.
+// diskOrder returns the on-disk order for an index, after adding all changes on disk that it lacks. end is the end offset of the Snapshot that
+// is being scanned. A change beyond end removes no entries, because that Snapshot still needs them.
 func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 	all := &b.orders
 	if all.entries == nil {
@@ -229,7 +238,8 @@ func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 	return o, all.entries.Commit()
 }
 
-// addEntries adds the index entries of a change to o. With keep, replaced entries stay for the snapshots that lack the change.
+// addEntries adds the index entries of a change to o, and removes those of the row version that it replaces. If keep is set, it removes nothing,
+// because a Snapshot from before the change may need those entries.
 func (b *Buffer) addEntries(o *diskOrder, r *Record, keep bool) error {
 	from := b.first(o.rel.ID).offset
 	if keep {
@@ -249,7 +259,7 @@ func (b *Buffer) addEntries(o *diskOrder, r *Record, keep bool) error {
 	return b.putEntries(o, come, r.Key)
 }
 
-// restoreEntries puts back what the changes from an offset on have removed.
+// restoreEntries puts back the index entries that were removed by the changes at and after the offset from, which are being rolled back.
 func (b *Buffer) restoreEntries(o *diskOrder, from int64) error {
 	for r, err := range b.scan(from, o.removed) {
 		if err == nil && r.changes(o.rel.ID) && r.previous != nowhere && r.previous < from {
@@ -272,8 +282,9 @@ func (b *Buffer) putEntries(o *diskOrder, entries [][]byte, key []byte) (err err
 	return err
 }
 
-// Entries returns the first n entries in [lower, upper) of an index, or of the primary key if x is nil. With reverse it returns the last n,
-// in descending order. A nil upper is no bound. The result may include entries of other versions of the rows than Row returns.
+// Entries returns the first n index entries in [lower, upper) of the rows that the transaction has changed. x is the index, or nil for the primary
+// key. With reverse it returns the last n, in descending order. A nil upper means no bound. The result may include entries of row versions that
+// the Snapshot does not see, so the caller must check each against Snapshot.Row.
 func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper []byte, reverse bool, n int) ([]rows.Pair, error) {
 	if !s.Changed(rel.ID) {
 		return nil, nil
@@ -295,7 +306,7 @@ func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper
 	}
 	most := len(found) + n
 	err = s.b.orders.entries.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
-		if len(key) == 0 { // The entry has been removed.
+		if len(key) == 0 { // An empty value marks an entry that has been removed.
 			return true
 		}
 		found = append(found, rows.Pair{Entry: bytes.Clone(entry[len(o.prefix):]), Key: bytes.Clone(key)})

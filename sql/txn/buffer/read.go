@@ -16,16 +16,16 @@ import (
 // versions. Claims, the records that note a taken value of a unique index, lie between the changes and are not counted.
 
 const (
-	// BatchChanges and batchBytes bound the changes that a read returns at once. The column store takes a block of BatchChanges rows without
-	// copying it.
+	// BatchChanges bounds the number of changes that a read returns at once, and batchBytes bounds their size. BatchChanges is also a number of
+	// rows that the column store can take as one block, without copying them.
 	BatchChanges = 2048
 	batchBytes   = 512 << 10
-	// recordAhead is how much of the disk is read for one record, and scanAhead for many.
+	// recordAhead is the read-ahead in bytes for reading one record from disk, and scanAhead is the read-ahead for a scan.
 	recordAhead = 512
 	scanAhead   = 64 << 10
 )
 
-// All, as a number of changes, means all of them.
+// All can be passed to Last or Row as the number of changes to consider, and then means all changes.
 const All = math.MaxInt
 
 func (b *Buffer) recordAt(offset int64) (r Record, err error) {
@@ -34,7 +34,8 @@ func (b *Buffer) recordAt(offset int64) (r Record, err error) {
 	return r, err
 }
 
-// scan yields the records that begin at offsets in [from, to). The loop must end at an error, and must not change the records.
+// scan yields the records that begin at offsets in [from, to). The caller must stop at the first error, and must not write to the Buffer during
+// the loop.
 func (b *Buffer) scan(from, to int64) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		var r Record
@@ -51,12 +52,13 @@ func (b *Buffer) startsBefore(number int) int {
 	return sort.Search(len(b.starts), func(i int) bool { return b.starts[i].number >= number })
 }
 
-// Batch calls fn with one batch from the start of the changes numbered [from, to), a range that must not be empty. It skips changes of
-// dropped relations, and returns the number at which to continue. fn must not write to the Buffer.
+// Batch calls fn with the changes numbered [from, to), a range that must not be empty. It stops early after BatchChanges changes or batchBytes
+// bytes, and returns the number at which to continue. It skips the changes of dropped relations. fn must not write to the Buffer.
 func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) {
 	to = min(to, from+BatchChanges)
 	size := 0
-	nearest := b.starts[b.startsBefore(from+1)-1] // This is the last change up to from whose offset is known.
+	// b.starts has the offsets of only some changes, so the scan begins at the last of them whose number is at most from.
+	nearest := b.starts[b.startsBefore(from+1)-1]
 	for r, err := range b.scan(nearest.offset, b.records.End()) {
 		if err != nil {
 			return from, err
@@ -75,11 +77,11 @@ func (b *Buffer) Batch(from, to int, fn func(Record) error) (next int, _ error) 
 	return b.count, nil
 }
 
-// noRelation stands for a dropped relation.
+// noRelation is the Relation of the blank Change that Changes returns in place of a change of a dropped relation.
 var noRelation = &catalog.Relation{}
 
-// Changes returns one batch from the start of the changes numbered [from, to), or all of them if the Buffer has not spilled. A change of a
-// dropped relation keeps its place, but is blank.
+// Changes decodes the changes numbered [from, to). If the Buffer has spilled to disk, it returns only the first batch of them. A change of a
+// dropped relation is returned as a blank Change, so that element i is always the change numbered from+i.
 func (b *Buffer) Changes(from, to int) (_ []Change, err error) {
 	to = min(to, b.count)
 	if b.large {
@@ -97,8 +99,8 @@ func (b *Buffer) Changes(from, to int) (_ []Change, err error) {
 	}
 }
 
-// Last returns the last change of a row among the first n. With the id of a unique index and All, it returns the record of the last Claim
-// of a value.
+// Last returns the last change of a row among the Buffer's first n changes. id is the row's table. If id is a unique index and n is All, key is
+// a value of that index, and Last returns the record of the last call of Claim for it.
 func (b *Buffer) Last(id delta.RelationID, key []byte, n int) (r Record, found bool, err error) {
 	e, err := b.entry(id, key)
 	for at := e.last; err == nil && at != nowhere; at = r.previous {
@@ -110,7 +112,8 @@ func (b *Buffer) Last(id delta.RelationID, key []byte, n int) (r Record, found b
 	return Record{}, false, err
 }
 
-// Row returns a row as the first n changes have left it. It is nil if the row is deleted or not changed.
+// Row returns a row as it is after the Buffer's first n changes. The row is nil if those changes have deleted it or have not touched it, and the
+// result changed tells the two cases apart.
 func (b *Buffer) Row(rel delta.RelationID, key []byte, n int) (_ row.Row, changed bool, err error) {
 	last, changed, err := b.Last(rel, key, n)
 	if !changed {
@@ -120,7 +123,7 @@ func (b *Buffer) Row(rel delta.RelationID, key []byte, n int) (_ row.Row, change
 	return r, true, err
 }
 
-// Departure returns the first change from the number n on that has deleted the row at a key, or moved it to another key.
+// Departure returns the earliest change with a number of at least n that has deleted the row at a key, or has moved it to another key.
 func (b *Buffer) Departure(rel delta.RelationID, key []byte, n int) (first Record, found bool, _ error) {
 	r, changed, err := b.Last(rel, key, All)
 	for changed && err == nil && r.Number >= n {
@@ -135,7 +138,7 @@ func (b *Buffer) Departure(rel delta.RelationID, key []byte, n int) (first Recor
 	return first, found, err
 }
 
-// Repeats reports whether a row of a relation may have several changes.
+// Repeats reports whether the transaction may have changed a row of a relation more than once.
 func (b *Buffer) Repeats(rel delta.RelationID) bool {
 	for _, d := range b.definitionsOf(rel) {
 		return d.repeats
@@ -152,7 +155,8 @@ func (b *Buffer) IsLast(r *Record) (bool, error) {
 	return e.last == r.offset, err
 }
 
-// Replaced returns the heap's row that a change and the earlier changes of its key replace, as it was passed to Write.
+// Replaced returns the committed row that the transaction has replaced at the key of r. That is the Stored value which was passed to Write with
+// the first change of the key.
 func (b *Buffer) Replaced(r Record) (_ Stored, err error) {
 	for err == nil && r.previous != nowhere {
 		r, err = b.recordAt(r.previous)

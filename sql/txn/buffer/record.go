@@ -10,10 +10,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file encodes the records of a transaction's Buffer. A record begins with its kind, and with its owner, its number and the offset of
-// its key's previous record as varints. The key, the old row, the new row and an optional moved row follow, each after its length.
+// This file encodes the records of a transaction's Buffer. A record begins with one byte for its kind. Three varints follow: Record.owner,
+// Record.Number, and the offset of the previous record of the same key. Then come the key, the old row, the new row and optionally Change.Moved,
+// each preceded by its length.
 
-// Change is one row's change: Old is nil for an insert, New for a delete. Key is the heap key of the row.
+// Change is a change of one row. Old is nil for an insert, and New is nil for a delete. Key is the row's encoded primary key.
 type Change struct {
 	Relation *catalog.Relation
 	Key      []byte
@@ -23,17 +24,17 @@ type Change struct {
 	Moved row.Row
 }
 
-// Record is a Change with its rows encoded. The rows may lack columns that were added to Relation since. Its bytes stay valid, and must not
-// be changed.
+// Record is a Change whose rows are still encoded. The rows may lack columns that were added to Relation after the change. The byte slices stay
+// valid after further calls to the Buffer, and must not be modified.
 type Record struct {
 	Relation             *catalog.Relation
 	Key, Old, New, Moved []byte
-	// Number counts the changes before it.
+	// Number is the number of changes that the transaction had made before this record.
 	Number int
 
 	kind byte
-	// owner is the index in Buffer.definitions for a change. For a claim, which records that a row has taken a value of a unique index, it
-	// is the index's id, and New is the row's key.
+	// owner says what the record belongs to. For a change of a row, it is an index into Buffer.definitions. For a claim, which records that a row
+	// has taken a value of a unique index, it is the id of that unique index. A claim has the value in Key, and the row's key in New.
 	owner            uint32
 	offset, previous int64
 }
@@ -41,7 +42,7 @@ type Record struct {
 // The kinds of records.
 const (
 	plainChange = iota
-	// storedChange has exactly the heap's bytes as its old row.
+	// storedChange is a change whose old row has exactly the bytes that the table has stored for the committed row.
 	storedChange
 	claim
 )
@@ -49,7 +50,8 @@ const (
 // nowhere is the offset of a record that does not exist.
 const nowhere = -1
 
-// lengthBytes is the size of a field's length. It is fixed, so that a row can be encoded in place.
+// lengthBytes is the size of the length that precedes each field of a record. It is fixed, so that a row can be encoded directly into the record
+// and its length filled in afterwards.
 const lengthBytes = 4
 
 func appendHeader(dst []byte, kind byte, owner uint32, number int, previous int64) []byte {
@@ -73,7 +75,8 @@ func appendRow(dst []byte, r row.Row) []byte {
 	return dst
 }
 
-// fields is the unread part of a record. Its checksum has been verified if it comes from the disk.
+// fields is the part of an encoded record that has not been parsed yet. Its methods do not validate it, because a record from disk has passed
+// its checksum.
 type fields []byte
 
 func (f *fields) number() uint64 {
@@ -82,7 +85,7 @@ func (f *fields) number() uint64 {
 	return v
 }
 
-// next returns nil for a field that is empty, or left out at the end.
+// next consumes one length-prefixed field and returns it. It returns nil for an empty field, and at the end of the record.
 func (f *fields) next() (field []byte) {
 	if len(*f) == 0 {
 		return nil
@@ -118,7 +121,7 @@ func (b *Buffer) read(from *spill.LogReader, r *Record) error {
 // changes reports whether the record is a change of a relation.
 func (r *Record) changes(rel delta.RelationID) bool { return r.kind != claim && r.Relation.ID == rel }
 
-// decode returns nil for a row that is absent.
+// decode decodes a row of a relation. It returns nil if encoded is nil, as the old row of an insert is.
 func decode(rel *catalog.Relation, encoded []byte) (row.Row, error) {
 	if encoded == nil {
 		return nil, nil
@@ -129,8 +132,8 @@ func decode(rel *catalog.Relation, encoded []byte) (row.Row, error) {
 // Row returns the new row, or nil for a delete.
 func (r *Record) Row() (row.Row, error) { return decode(r.Relation, r.New) }
 
-// change decodes the rows. They are copies, because a value that the caller keeps would otherwise keep a whole block of the Buffer's memory
-// alive.
+// change decodes the record into a Change. Its rows are copies, because a value that the caller keeps would otherwise keep a whole block of the
+// Buffer's memory alive.
 func (r *Record) change() (c Change, err error) {
 	c = Change{Relation: r.Relation, Key: r.Key}
 	if c.Old, err = decode(r.Relation, r.Old); err != nil {

@@ -7,13 +7,14 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 )
 
-// Snapshot is a read-only view of the changes up to some moment. A nil Snapshot has none.
+// Snapshot is a read-only view of the changes that a Buffer had when the Snapshot was taken. It lets a query read the transaction's own rows
+// without seeing later writes. A nil Snapshot is valid, and has no changes.
 type Snapshot struct {
 	b   *Buffer
 	end place
 }
 
-// Snapshot returns the changes so far. The caller closes it.
+// Snapshot returns a view of the changes made so far, or nil if there are none. The caller must close it.
 func (b *Buffer) Snapshot() *Snapshot {
 	if b.count == 0 {
 		return nil
@@ -23,14 +24,14 @@ func (b *Buffer) Snapshot() *Snapshot {
 	return s
 }
 
-// Close lets the sorted copies for index scans drop the row versions that only this Snapshot needs.
+// Close releases the Snapshot. While it is open, the sorted copies of the changes that index scans use keep the entries of replaced row versions.
 func (s *Snapshot) Close() {
 	if s != nil {
 		s.b.snapshots = slices.DeleteFunc(s.b.snapshots, func(other *Snapshot) bool { return other == s })
 	}
 }
 
-// Count is the number of changes.
+// Count returns the number of changes in the Snapshot.
 func (s *Snapshot) Count() int {
 	if s == nil {
 		return 0
@@ -43,8 +44,8 @@ func (s *Snapshot) Changed(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).number < s.end.number
 }
 
-// Dense reports whether a relation has changes on disk and Read is cheaper than a seek for each row. Read is not cheaper if the file
-// consists mostly of replaced versions or of other relations.
+// Dense reports whether a relation has changes on disk that are cheaper to scan in order, with Read, than to look up one by one. A scan is not
+// cheaper if the file consists mostly of replaced row versions or of the changes of other relations.
 func (s *Snapshot) Dense(rel delta.RelationID) bool {
 	if !s.Large(rel) {
 		return false
@@ -64,7 +65,8 @@ func (s *Snapshot) Large(rel delta.RelationID) bool {
 	return s != nil && s.b.first(rel).offset < min(s.end.offset, s.b.records.Spilled())
 }
 
-// Row returns the Snapshot's version of a row, which is nil if the row is deleted or not changed.
+// Row returns the Snapshot's version of a row. The row is nil if the transaction has deleted it or has not touched it, and the result changed
+// tells the two cases apart.
 func (s *Snapshot) Row(rel delta.RelationID, key []byte) (_ row.Row, changed bool, err error) {
 	if s == nil {
 		return nil, false, nil
@@ -72,14 +74,15 @@ func (s *Snapshot) Row(rel delta.RelationID, key []byte) (_ row.Row, changed boo
 	return s.b.Row(rel, key, s.end.number)
 }
 
-// Reader returns the last change of each row of one relation, in the order of writing. The Buffer may change between its calls.
+// Reader iterates over the last change of each row of one relation in a Snapshot, in the order in which the changes were made. The Buffer may be
+// written to between calls of Next.
 type Reader struct {
 	s    *Snapshot
 	rel  delta.RelationID
 	next int
 }
 
-// Read begins to read a relation.
+// Read returns a Reader of the Snapshot's changes to a relation.
 func (s *Snapshot) Read(rel delta.RelationID) *Reader {
 	r := &Reader{s: s, rel: rel}
 	if s != nil {
@@ -88,7 +91,7 @@ func (s *Snapshot) Read(rel delta.RelationID) *Reader {
 	return r
 }
 
-// Next returns some changes, and none at the end.
+// Next returns the next batch of changes. It returns an empty batch after the last one.
 func (r *Reader) Next() (changes []Change, err error) {
 	for err == nil && len(changes) == 0 && r.next < r.s.Count() {
 		r.next, err = r.s.b.Batch(r.next, r.s.Count(), func(next Record) error {
@@ -106,7 +109,7 @@ func (r *Reader) Next() (changes []Change, err error) {
 	return changes, err
 }
 
-// isLast reports whether a change is the last one of its row in the Snapshot, which lacks the Buffer's later changes.
+// isLast reports whether a change is the last one of its row within the Snapshot. Changes that were made after the Snapshot do not count.
 func (s *Snapshot) isLast(r *Record) (bool, error) {
 	if last, err := s.b.IsLast(r); last || err != nil || s.end.number == s.b.count {
 		return last, err

@@ -10,11 +10,11 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 )
 
-// Sorted returns the last version of each changed row, by table and in key order, for the applier of a large commit. It is valid until its
-// Buffer changes.
+// Sorted provides the last version of each changed row, by table and in key order, which is how a large commit is written to the tables. It is
+// valid until its Buffer changes.
 //
-// A table that was written with ascending keys is already a sorted run in the Buffer. The rows of the other tables are sorted, because
-// reading them through the index would take a seek for each.
+// A table that was written with ascending keys is already a sorted run in the Buffer, and is read in place (runs). The rows of the other tables
+// go through an external sort (others), because reading them through the Buffer's index would take a seek for each.
 type Sorted struct {
 	b      *Buffer
 	runs   map[delta.RelationID]*definition
@@ -26,15 +26,15 @@ type Sorted struct {
 // records are further apart goes through the sorter instead.
 const maxRunGap = 2 << 10
 
-// NewSorted returns a Sorted that Sort has yet to fill. The caller closes it.
+// NewSorted returns an empty Sorted. The caller must call Sort before it reads the rows, and must close it.
 func (b *Buffer) NewSorted() *Sorted {
 	return &Sorted{b, map[delta.RelationID]*definition{}, b.space.NewSorter(spill.SorterOptions{Memory: b.indexMemory, Seekable: true})}
 }
 
-// Sort sorts the tables that need it. It only reads the Buffer, so other goroutines may read that meanwhile.
+// Sort sorts the changes of the tables that cannot be read in place. It only reads the Buffer, so other goroutines may read the Buffer meanwhile.
 func (s *Sorted) Sort(ctx context.Context) error {
 	b := s.b
-	versions := map[delta.RelationID]int{} // It counts the definitions under which each relation was written.
+	versions := map[delta.RelationID]int{} // the number of schema versions under which each relation was written
 	for rel := range b.Relations {
 		versions[rel.ID]++
 	}
@@ -46,7 +46,7 @@ func (s *Sorted) Sort(ctx context.Context) error {
 		isDense := len(versions) == 1 || end-d.first.offset <= int64(d.count)*maxRunGap
 		switch {
 		case d.dropped || !d.rel.Keyed() || d.rel.Events != nil: // Dropped relations and streams are not sorted.
-		case !d.unsorted && versions[d.rel.ID] == 1 && isDense: // Its rows can be read in place.
+		case !d.unsorted && versions[d.rel.ID] == 1 && isDense: // The table's records are in key order already, and are read in place.
 			s.runs[d.rel.ID] = d
 		default:
 			unsorted[i] = true
@@ -78,8 +78,8 @@ func (s *Sorted) Relations() (ids []delta.RelationID) {
 	return slices.Compact(ids)
 }
 
-// Each calls fn with the rows of a table in key order; encoded is nil for a deleted row. A row may lack the columns that the transaction
-// added after it. The bytes are fn's to keep.
+// Each calls fn with the changed rows of a table in key order. encoded is nil for a deleted row. A row may lack the columns that the transaction
+// added after writing it. fn may keep the byte slices.
 func (s *Sorted) Each(table delta.RelationID, fn func(key, encoded []byte) error) error {
 	d := s.runs[table]
 	if d == nil {
@@ -96,7 +96,8 @@ func (s *Sorted) Each(table delta.RelationID, fn func(key, encoded []byte) error
 	return nil
 }
 
-// eachSorted relies on the sort being stable: the last of equal keys has the last version.
+// eachSorted is Each for a table that has gone through the sorter, which may have several versions of a row. The sort is stable, so the last
+// entry of each key is the row's final version.
 func (s *Sorted) eachSorted(table delta.RelationID, fn func(key, encoded []byte) error) error {
 	var lastKey, lastRow []byte
 	err := s.others.Sorted(binary.BigEndian.AppendUint32(nil, uint32(table))).Each(func(key, encoded []byte) (err error) {
