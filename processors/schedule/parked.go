@@ -13,7 +13,7 @@ func (s *Schedule[T]) MarkPending(tables []delta.RelationID) {
 	}
 }
 
-// Supply records that each of the tables has delivered the changes of its oldest pending tick.
+// Supply records that the changes of each of the tables have become available, for the oldest tick that MarkPending has marked for that table.
 func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	for _, id := range tables {
 		s.pendingTicks[id] = s.pendingTicks[id][1:]
@@ -24,10 +24,11 @@ func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	s.unpark()
 }
 
-// Withhold delays every slow step that would begin with the tick first or a later tick, until Release.
+// Withhold delays, until Release, each slow step whose first tick is at or after the given tick. The delayed steps can then cover more ticks
+// at once.
 func (s *Schedule[T]) Withhold(first Tick) { s.withheldFrom = first }
 
-// Release ends Withhold.
+// Release lets the slow steps that Withhold has delayed run.
 func (s *Schedule[T]) Release() {
 	s.withheldFrom = never
 	s.unpark()
@@ -42,7 +43,8 @@ func (s *Schedule[T]) isWithheld(step Step[T]) bool {
 	return step.From+1 >= s.withheldFrom && (step.Slow || s.options.IsSlow(step))
 }
 
-// FindPendingTable returns a table that has yet to supply changes which an awake task lacks, or 0 if there is none or the task is busy.
+// FindPendingTable returns a table that the awake task t reads, and whose changes are not available yet (see MarkPending). It returns 0 if
+// there is none, or if the task is running a step or is claimed.
 func (s *Schedule[T]) FindPendingTable(t *Task[T]) delta.RelationID {
 	if t.busy {
 		return 0
@@ -50,7 +52,7 @@ func (s *Schedule[T]) FindPendingTable(t *Task[T]) delta.RelationID {
 	return s.findPendingTable(Step[T]{Task: t, From: t.at, To: s.newest})
 }
 
-// findPendingTable returns a table that has yet to supply changes which a step needs, or 0.
+// findPendingTable returns a table whose changes the step needs and that are not available yet (see MarkPending), or 0 if there is none.
 func (s *Schedule[T]) findPendingTable(step Step[T]) delta.RelationID {
 	for in := range s.InputsOf(step) {
 		if ticks := s.pendingTicks[in.Relation]; len(ticks) > 0 && ticks[0] <= step.To {

@@ -9,14 +9,15 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// The log reaches the views as numbered ticks, and each view is a task that takes those ticks in steps. A task is awake while it has ticks to
-// take. An idle task counts as being at the newest tick. The tasks that a task reads are its producers, and it is their reader. The driver is
-// the caller of the Schedule, which runs the steps. doc.go has the rules by which a step ends.
+// This file has the Schedule, which decides which view runs which step next. The log reaches the views as numbered ticks, and each view is a
+// task that processes those ticks in steps. A task is awake while it has ticks to process. An idle task counts as being at the newest tick.
+// The tasks that a task reads are its producers, and it is their reader. The driver is the caller of the Schedule: it adds each tick with
+// Advance, gets a step from Next, runs it, and calls Finish. doc.go has the rules by which a step ends.
 
 // Tick numbers the ticks from 1.
 type Tick uint64
 
-// never is after all ticks.
+// never is a tick number that is greater than every real tick. It stands for "no end".
 const never Tick = math.MaxUint64
 
 // Input is a relation that a task reads.
@@ -28,33 +29,34 @@ type Input[T any] struct {
 	Held bool
 }
 
-// edge is an input of a task, which the task reads during the ticks in (after, through].
+// edge connects a task (reader) to one of its inputs. The task reads that input only in the ticks (after, through], because a view's inputs
+// change with its definition.
 type edge[T any] struct {
 	Input[T]
 	reader         *Task[T]
 	after, through Tick
 }
 
-// Task is the place of one view in the schedule.
+// Task is the scheduling state of one view: how far it has processed the ticks, what it reads, and which tasks wait for it.
 type Task[T any] struct {
 	// Value belongs to the caller.
 	Value T
 
-	// at is the tick at which the last step ended, and is valid only while the task is awake. last is the final tick that the task will take,
-	// or never until EndWith sets it.
+	// at is the tick at which the task's last step ended, and is valid only while the task is awake. last is the final tick that the task will
+	// process. It has the value never until EndWith sets it.
 	at, last Tick
 	awake    bool
-	// busy is set during a step and between Claim and Unclaim, and queued while the task is in a queue or among the blocked tasks of
-	// another task.
+	// busy is set during a step, and between Claim and Unclaim. queued is set while the task waits in one of the Schedule's queues, or in the
+	// list blocked of another task.
 	busy, queued bool
 	// inputs are the relations that this task reads.
 	inputs []*edge[T]
-	// stateReaders are the inputs of other tasks that inspect this task's state (Input.Held).
+	// stateReaders are the edges from the other tasks that inspect this task's state during their own steps (Input.Held).
 	stateReaders []*edge[T]
 	// blocked are the tasks whose next step waits for this task.
 	blocked []*Task[T]
-	// mergedSpans has the tick ranges of the task's steps that have passed a preferred end, such as the end of a SQL commit, oldest first. Its
-	// readers cannot end a step inside such a range.
+	// mergedSpans has the tick ranges of this task's steps that have continued past a tick at which steps preferably end, such as the end of a
+	// SQL commit. The oldest comes first. The task has no output for a tick inside such a range, so its readers cannot end a step there.
 	mergedSpans []span
 }
 
@@ -64,7 +66,8 @@ type span struct{ from, to Tick }
 // Awake reports whether the task has steps to take or to finish.
 func (t *Task[T]) Awake() bool { return t.awake }
 
-// Holds reports whether the task inspects the state of a producer (Input.Held) for which EndWith has not been called.
+// Holds reports whether the task inspects the state of another task (Input.Held), which must therefore wait for it. A task that is ending (see
+// EndWith) does not count.
 func (t *Task[T]) Holds() bool {
 	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
 }
@@ -76,7 +79,8 @@ type Step[T any] struct {
 	Slow     bool
 }
 
-// Options connect a Schedule to its driver.
+// Options are the callbacks by which a Schedule asks its caller where steps should end, and which steps are slow. The argument of type T is a
+// task's Value.
 type Options[T any] struct {
 	// StopAfter returns the first tick after the given one at which a query may want to read the task's view (a stop). The argument is
 	// never the newest tick.
@@ -84,10 +88,11 @@ type Options[T any] struct {
 	// PreferredAfter returns the first tick after the given one at which steps should preferably end, such as the end of a SQL commit, if
 	// there is one. A tick must not become a preferred end once a step has passed it.
 	PreferredAfter func(Tick) (Tick, bool)
-	// Merges reports whether a task's steps ignore the preferred ends.
+	// Merges reports whether a task's steps may continue past the ticks that PreferredAfter returns.
 	Merges func(T) bool
-	// Passes, if set, reports whether a task's steps may continue past a tick that EndGroup has made a boundary. The task's readers must
-	// then ignore it too, and the task must be on neither side of an Input with Held.
+	// Passes, if set, reports whether a task's steps may continue past a tick that EndGroup has made a boundary. If it returns true, it must
+	// also do so for the tasks that read this task. The task must neither inspect another task's state nor have its own state inspected
+	// (Input.Held).
 	Passes func(T, Tick) bool
 	// IsSlow reports whether a step is expected to be slow.
 	IsSlow func(Step[T]) bool
@@ -96,19 +101,20 @@ type Options[T any] struct {
 // Schedule is the state of all tasks. It is not safe for concurrent use.
 type Schedule[T any] struct {
 	options Options[T]
-	// completed is the last result of Complete.
+	// newest is the number of the last tick. completed is the newest tick that all tasks had processed at the last call of Complete.
 	newest, completed Tick
 	boundaries        []Tick
 	awake             map[*Task[T]]struct{}
 	timed             map[*Task[T]]struct{} // the tasks that every tick wakes
 	readers           map[delta.RelationID][]*edge[T]
-	// ready are the tasks whose next step has yet to be examined, and slow those whose step is expected to be slow.
+	// ready queues the tasks whose next step Next has yet to examine. slow queues the tasks whose next step it has found to be slow.
 	ready, slow []*Task[T]
 	// pendingTicks has, for each table, the ticks whose changes are not available yet, oldest first. MarkPending adds a tick, and Supply removes it.
 	pendingTicks map[delta.RelationID][]Tick
 	// withheldFrom is the first tick for which Withhold delays slow steps, or never if none are delayed.
 	withheldFrom Tick
-	// parked are the tasks whose next step is delayed for one of those two reasons. Supply and Release queue them again.
+	// parked are the tasks whose next step waits for a table's changes (pendingTicks) or is delayed by Withhold. Supply and Release queue them
+	// again.
 	parked []*Task[T]
 }
 
@@ -138,9 +144,9 @@ func (s *Schedule[T]) EndGroup() {
 	}
 }
 
-// DropBoundary lets steps continue past a tick that EndGroup has marked, and reports whether it has done so. It keeps the boundary if an
-// awake task is exactly there, because a task that waits for a reader (Input.Held) would wait there for ever. The caller must not drop a
-// boundary at which a running step will end.
+// DropBoundary undoes EndGroup for a tick, so that steps may continue past it, and reports whether it has done so. It keeps the boundary if an
+// awake task is exactly at that tick. That task may be waiting for a reader of its state (Input.Held) to reach the same tick, and would wait
+// for ever if the reader no longer stopped there. The caller must not drop a boundary at which a running step will end.
 func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	i, found := slices.BinarySearch(s.boundaries, at)
 	for t := range s.awake {
@@ -152,8 +158,9 @@ func (s *Schedule[T]) DropBoundary(at Tick) bool {
 	return found
 }
 
-// SetInputs replaces a task's inputs from the next tick on. The newest tick must be a boundary (see EndGroup). If EndWith has been called
-// for a producer, that input lasts only for the next tick, which must become a boundary too.
+// SetInputs replaces a task's inputs from the next tick on. The caller must have called EndGroup for the newest tick, so that no step spans
+// the change. If an input comes from a task that is ending (see EndWith), it lasts only for the next tick, for which the caller must call
+// EndGroup too.
 func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	for _, e := range t.inputs {
 		e.through = min(e.through, s.newest)
@@ -172,7 +179,7 @@ func (s *Schedule[T]) SetInputs(t *Task[T], inputs []Input[T]) {
 	}
 }
 
-// dropEdges forgets the inputs that a task no longer has after a tick.
+// dropEdges removes the inputs that a task reads only up to the tick at, and no longer needs.
 func (s *Schedule[T]) dropEdges(t *Task[T], at Tick) {
 	t.inputs = slices.DeleteFunc(t.inputs, func(e *edge[T]) bool {
 		if e.through > at {
@@ -190,7 +197,7 @@ func (s *Schedule[T]) dropEdges(t *Task[T], at Tick) {
 	})
 }
 
-// SetTimed says whether every tick wakes a task, whatever it has changed.
+// SetTimed sets whether every tick wakes a task, even a tick that changes none of the task's inputs.
 func (s *Schedule[T]) SetTimed(t *Task[T], timed bool) {
 	if timed && t.last == never {
 		s.timed[t] = struct{}{}
@@ -218,9 +225,10 @@ func keys[T any](set map[*Task[T]]struct{}) iter.Seq[*Task[T]] {
 	}
 }
 
-// Advance adds a tick in which the relations in changed have changed. It wakes their readers, the tasks in wanted and those marked by
-// SetTimed, and then all direct and indirect readers of those tasks. wanted must include each task that has new inputs. relationOf returns
-// the relation that a task computes. Advance returns the tasks that it has woken, without those that were already awake.
+// Advance adds a new tick, which has changed the relations listed in the first argument. It wakes the tasks that read those relations, the
+// tasks listed in wanted and the tasks marked by SetTimed. It then wakes all direct and indirect readers of those tasks. wanted must include
+// each task that has new inputs. relationOf returns the relation that a task computes. Advance returns the tasks that it has woken, without
+// those that were already awake.
 func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], relationOf func(T) delta.RelationID) (woken []*Task[T]) {
 	wake := func(t *Task[T]) {
 		if !t.awake && t.last > s.newest {
@@ -251,7 +259,8 @@ func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], rel
 	return woken
 }
 
-// EndWith makes a tick the last that a task takes. That tick must be, or become, a boundary (see EndGroup).
+// EndWith ends a task after the given tick: the task processes no later tick. Steps must end at that tick, so the caller must call EndGroup
+// for it, or have done so.
 func (s *Schedule[T]) EndWith(t *Task[T], last Tick) {
 	t.last = last
 	delete(s.timed, t)
@@ -263,10 +272,10 @@ func (s *Schedule[T]) EndWith(t *Task[T], last Tick) {
 	}
 }
 
-// Abandon ends a task that is not busy, wherever it is.
+// Abandon ends a task at its current tick, without processing the remaining ticks. The task must not be running a step or be claimed.
 func (s *Schedule[T]) Abandon(t *Task[T]) { s.EndWith(t, s.At(t)) }
 
-// At returns the last tick that a task has taken.
+// At returns the last tick that a task has processed. An idle task counts as being at the newest tick.
 func (s *Schedule[T]) At(t *Task[T]) Tick {
 	if t.awake {
 		return t.at
@@ -284,8 +293,9 @@ func (s *Schedule[T]) enqueue(t *Task[T]) {
 // Waiting reports whether Next may return a quick step, and whether it may return a step that is expected to be slow.
 func (s *Schedule[T]) Waiting() (quick, slow bool) { return len(s.ready) > 0, len(s.slow) > 0 }
 
-// Next begins a step, if one can run now. quick and slow say which kinds of steps are allowed, and quick steps come first. If the
-// step ends at a tick that Options.StopAfter has returned, that tick must remain a stop until the caller calls Finish.
+// Next begins a step and returns it, or reports false if no step can run now. The parameters quick and slow say which kinds of steps are
+// allowed, and quick steps come first. If the step ends at a tick that Options.StopAfter has returned, StopAfter must keep returning that tick
+// until the caller calls Finish.
 func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 	for {
 		queue := &s.ready
@@ -297,7 +307,8 @@ func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 		}
 		t := (*queue)[0]
 		*queue = (*queue)[1:]
-		if !t.awake || t.busy { // Unclaim queues a claimed task again.
+		// The task can leave the queue. If it is busy because of a Claim, Unclaim queues it again.
+		if !t.awake || t.busy {
 			t.queued = false
 			continue
 		}
@@ -315,8 +326,11 @@ func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 	}
 }
 
-// findEnd returns the tick at which the task's next step ends, which is the first of these: a tick at which a query may read the view, a
-// boundary (see EndGroup), or a preferred end, such as that of a SQL commit, which no producer has passed within a step.
+// findEnd returns the tick at which the task's next step ends, which is the earliest of these:
+//
+//   - A tick at which a query may read the view (Options.StopAfter).
+//   - A tick that must not be merged with later ticks (see EndGroup).
+//   - A tick at which steps preferably end, such as the end of a SQL commit, unless a view that the task reads has not ended a step there.
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	end := s.options.StopAfter(t.Value, t.at)
 	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
@@ -324,8 +338,8 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 			end = s.boundaries[i]
 		}
 	}
-	// A task whose state a reader inspects ignores the preferred ends: that reader may be unable to end a step there, and the task would
-	// then wait for ever.
+	// If a reader inspects this task's state, the task ignores the ticks at which steps preferably end. The task waits for that reader after
+	// each step, and would wait for ever at a tick where the reader cannot end a step.
 	if s.options.Merges(t.Value) || len(t.stateReaders) > 0 {
 		return end
 	}
@@ -342,7 +356,8 @@ func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	}
 }
 
-// findMerged returns the end of a step in which one of the task's producers has passed the tick without stopping, or 0 if there is none.
+// findMerged checks whether a task that t reads has continued past the given tick within one step. It returns the tick at which that step
+// ended, or 0 if there is no such step.
 func (t *Task[T]) findMerged(tick Tick) Tick {
 	for _, e := range t.inputs {
 		if e.Producer == nil {
@@ -357,8 +372,11 @@ func (t *Task[T]) findMerged(tick Tick) Tick {
 	return 0
 }
 
-// findBlocker returns a task that must advance before the step can begin, or nil. That is a producer which has not reached the step's end,
-// a busy producer whose state this task inspects, or a reader that inspects this task's state and has not reached the step's start.
+// findBlocker returns a task that must advance before the step can begin, or nil if there is none. That is one of these:
+//
+//   - A task whose output the step reads, and which has not reached the step's end.
+//   - A busy task whose state the step inspects.
+//   - A task that inspects the state of step.Task, and which has not reached the step's start.
 func (s *Schedule[T]) findBlocker(step Step[T]) *Task[T] {
 	for _, e := range step.Task.inputs {
 		if e.Producer == nil || step.To <= e.after || step.To > e.through {
@@ -379,7 +397,7 @@ func (s *Schedule[T]) findBlocker(step Step[T]) *Task[T] {
 	return nil
 }
 
-// FindCause returns the task that a task waits for, directly or not. That is the task itself if it waits for no other.
+// FindCause follows the chain of tasks that t waits for, and returns the task at its end. That is t itself if t waits for no other task.
 func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
 	for t.awake && !t.busy {
 		other := s.findBlocker(Step[T]{Task: t, From: t.at, To: t.at + 1})
@@ -391,7 +409,7 @@ func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
 	return t
 }
 
-// Finish ends a step.
+// Finish records that a step from Next has ended. The task advances to step.To, and the tasks that waited for it are queued again.
 func (s *Schedule[T]) Finish(step Step[T]) {
 	t := step.Task
 	for len(t.mergedSpans) > 0 && t.mergedSpans[0].to <= s.completed {
@@ -404,8 +422,8 @@ func (s *Schedule[T]) Finish(step Step[T]) {
 	s.requeueOrIdle(t)
 }
 
-// requeueOrIdle follows a step or a claim. It queues the task if it has more ticks to take, and otherwise makes it idle. It also queues the tasks
-// that were blocked by it.
+// requeueOrIdle is called when a task's step or Claim has ended. It queues the task if it has more ticks to process, and otherwise makes it
+// idle. It also queues the tasks that were waiting for this task.
 func (s *Schedule[T]) requeueOrIdle(t *Task[T]) {
 	s.dropEdges(t, s.At(t))
 	if t.awake && t.at < min(s.newest, t.last) {
@@ -422,7 +440,7 @@ func (s *Schedule[T]) unblock(t *Task[T]) {
 	t.blocked = t.blocked[:0]
 }
 
-// LetGo records that the task no longer inspects the state of its producers (Input.Held), which then no longer wait for it.
+// LetGo records that t no longer inspects the state of the tasks that it reads (Input.Held). Those tasks then stop waiting for t.
 func (s *Schedule[T]) LetGo(t *Task[T]) {
 	for _, e := range t.inputs {
 		if e.Held {
@@ -433,7 +451,7 @@ func (s *Schedule[T]) LetGo(t *Task[T]) {
 	s.unblock(t)
 }
 
-// IsInUse reports whether the task is busy, or a reader that inspects its state is.
+// IsInUse reports whether the task is running a step or is claimed, or whether that holds for a task that inspects its state.
 func (t *Task[T]) IsInUse() bool {
 	return t.busy || slices.ContainsFunc(t.stateReaders, func(e *edge[T]) bool { return e.reader.busy })
 }
@@ -447,18 +465,18 @@ func (s *Schedule[T]) Claim(t *Task[T]) bool {
 	return true
 }
 
-// Unclaim ends a claim.
+// Unclaim ends the exclusive use that Claim has granted, so that the task can run steps again.
 func (s *Schedule[T]) Unclaim(t *Task[T]) {
 	t.busy = false
 	s.requeueOrIdle(t)
 }
 
-// IsRead reports whether a task needs the changes that a relation has in a tick.
+// IsRead reports whether any task reads the relation id in the given tick, and so needs the relation's changes in that tick.
 func (s *Schedule[T]) IsRead(id delta.RelationID, in Tick) bool {
 	return slices.ContainsFunc(s.readers[id], func(e *edge[T]) bool { return e.after < in && in <= e.through })
 }
 
-// Consumed returns the tick up to which no task needs the changes of a relation.
+// Consumed returns the newest tick up to which all tasks that read a relation are done with its changes, which can therefore be discarded.
 func (s *Schedule[T]) Consumed(id delta.RelationID) Tick {
 	floor := s.newest
 	for _, e := range s.readers[id] {
@@ -467,7 +485,7 @@ func (s *Schedule[T]) Consumed(id delta.RelationID) Tick {
 	return floor
 }
 
-// Complete returns the newest tick that all tasks have taken, and forgets the boundaries (see EndGroup) up to that tick.
+// Complete returns the newest tick that all tasks have processed. It also forgets the marks of EndGroup up to that tick, which no step needs.
 func (s *Schedule[T]) Complete() Tick {
 	floor := s.newest
 	for t := range s.awake {
@@ -478,7 +496,7 @@ func (s *Schedule[T]) Complete() Tick {
 	return floor
 }
 
-// Passed returns the last result of Complete.
+// Passed returns the newest tick that all tasks had processed at the last call of Complete.
 func (s *Schedule[T]) Passed() Tick { return s.completed }
 
 // InputsOf yields the inputs that a task has in a step.
@@ -503,7 +521,7 @@ func (s *Schedule[T]) Readers(id delta.RelationID) iter.Seq[*Task[T]] {
 	}
 }
 
-// Producers yields the tasks that a task reads in the next tick.
+// Producers yields the tasks whose output t reads in the next tick.
 func (s *Schedule[T]) Producers(t *Task[T]) iter.Seq[*Task[T]] {
 	return func(yield func(*Task[T]) bool) {
 		for _, e := range t.inputs {
