@@ -8,15 +8,16 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// catalogRows tells the log's cleaner how to compact the catalog's topic, for one of its passes. It gives each record a name (see
-// log.Rows), and the cleaner keeps the newest record of each name.
+// catalogRows tells the log's cleaner how to compact the catalog's topic, for one pass of the cleaner. It gives each record a name, which
+// compaction uses in place of the record's key (see log.Rows). The cleaner keeps the newest record of each name, and all records without a
+// name.
 //
-// The newest record of each sequence's counter stays. The record's key is unsuitable as its name, because the key identifies the sequence,
-// which has a second counter after a RESTART that may be rolled back.
+// A record that stores a SQL sequence's counter is named after that counter, so the newest value stays. The record's key is unsuitable as its
+// name, because the key identifies the sequence, and a sequence has a second counter after a RESTART that may be rolled back.
 //
 // A prune is a record that removes dropped definitions. All prunes, and the records that they cover, share one name, so the newest prune
-// replaces the rest. A pass names all its new batches before it removes any record. It therefore obeys only the prunes that every store and
-// backup has passed.
+// replaces the rest. A pass learns of the prunes while it names its new batches, which it does before it removes any record. It obeys only the
+// prunes that every store and backup has passed.
 type catalogRows struct{ pruned catalog.Pruned }
 
 // Names implements log.Rows.

@@ -28,10 +28,10 @@ type Compaction struct {
 
 	mu struct {
 		sync.Mutex
-		read   int64 // offset in the catalog's topic
+		read   int64 // the offset up to which the catalog's topic has been read
 		tables map[delta.RelationID]*compactedTable
 		topics map[log.TopicID]*compactedTable
-		types  *catalog.Snapshot // a catalog without relations
+		types  *catalog.Snapshot // the types, functions and schemas of the catalog, without its relations
 	}
 }
 
@@ -42,7 +42,8 @@ type compactedTable struct {
 	referencedBy map[delta.RelationID]bool // the tables whose foreign keys refer to this table
 }
 
-// definitionAt is the definition with which the records are decoded that take effect at or after the Position from.
+// definitionAt is one definition of a table. It decodes the records that take effect at or after the Position from, until the next definition.
+// constrained says that the table has UNIQUE or FOREIGN KEY constraints, or that another table refers to it.
 type definitionAt struct {
 	from        log.Position
 	rel         *catalog.Relation
@@ -50,8 +51,8 @@ type definitionAt struct {
 	era         uint32 // grows when the key changes or constraints come or go; records replace each other only within an era
 }
 
-// NewCompaction returns a Compaction, which reads the catalog's topic on first use. codec returns a codec for one version of a table, which
-// no other caller shares.
+// NewCompaction returns a Compaction, which reads the catalog's topic on first use. The function codec must return a record codec for the
+// given version of a table, and must not share that codec with another caller.
 func NewCompaction(l log.Log, codec func(*catalog.Relation) (*ingest.Codec, error)) *Compaction {
 	c := &Compaction{log: l, codec: codec}
 	c.mu.tables, c.mu.topics = map[delta.RelationID]*compactedTable{}, map[log.TopicID]*compactedTable{}
@@ -70,7 +71,8 @@ func (c *Compaction) Rows(ctx context.Context, t log.Topic) (rows log.Rows, ok b
 	if err := c.advanceLocked(ctx); err != nil {
 		return nil, false
 	}
-	if t.ID == log.CatalogTopicID { // The topic was read first, because this pass of the cleaner may remove records of drops.
+	// The catalog's topic must be read before the cleaner compacts it, because the cleaner may remove the records that drop tables.
+	if t.ID == log.CatalogTopicID {
 		return catalogRows{catalog.Pruned{}}, true
 	}
 	table := c.mu.topics[t.ID]
@@ -101,11 +103,12 @@ func (c *Compaction) advanceLocked(ctx context.Context) error {
 	return r.Err()
 }
 
-// applyLocked applies one record of the catalog. It ignores a version that is known already.
+// applyLocked updates the tables' definitions from one record of the catalog, which took effect at the Position at. It ignores a version of a
+// table that it has applied before.
 func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	table := c.mu.tables[r.ID]
 	switch {
-	case r.Routine != nil, r.Namespace != nil, r.Prune != nil: // checks and generated columns may call functions
+	case r.Routine != nil, r.Namespace != nil, r.Prune != nil: // Functions are tracked, because checks and generated columns may call them.
 		var err error
 		c.mu.types, err = c.mu.types.With(r)
 		return err
@@ -138,8 +141,8 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 	return nil
 }
 
-// applyTypeLocked starts a new definition of each table that uses a changed enum, because a label in a record has the meaning that it had at
-// the record's time.
+// applyTypeLocked applies a catalog record that changes a type. It starts a new definition of each table that uses the changed enum, because
+// an enum label in a record must be decoded by the enum as it was when the record took effect.
 func (c *Compaction) applyTypeLocked(r *catalog.Record, at log.Position) error {
 	types, err := c.mu.types.With(r)
 	if err != nil || types == c.mu.types {
@@ -155,7 +158,8 @@ func (c *Compaction) applyTypeLocked(r *catalog.Record, at log.Position) error {
 	return nil
 }
 
-// updateReferencesLocked updates the referenced tables when a table's definition changes from before to after. Either may be nil.
+// updateReferencesLocked updates referencedBy in each table that a foreign key refers to, when the definition of the referencing table changes
+// from before to after. before is nil for a new table, and after is nil for a dropped table.
 func (c *Compaction) updateReferencesLocked(before, after *catalog.Relation, at log.Position) {
 	if before != nil {
 		for _, k := range before.ForeignKeys {
@@ -175,7 +179,8 @@ func (c *Compaction) updateReferencesLocked(before, after *catalog.Relation, at 
 	}
 }
 
-// define starts a new definition at a Position, unless records are decoded and compacted as before.
+// define adds the table's current definition to t.definitions, in force from the Position at. It adds nothing if the previous definition
+// decodes and compacts records in the same way.
 func (t *compactedTable) define(at log.Position) {
 	d := definitionAt{from: at, rel: t.rel, constrained: len(t.referencedBy) > 0 || t.rel.Constrained()}
 	if n := len(t.definitions); n > 0 {
@@ -186,22 +191,25 @@ func (t *compactedTable) define(at log.Position) {
 		} else if d.rel.ReadsAlike(last.rel) {
 			return
 		}
-		if last.from == at { // one append defines several relations
+		if last.from == at { // One append may update a table several times, and only the last update counts.
 			t.definitions = t.definitions[:n-1]
 		}
 	}
 	t.definitions = append(t.definitions, d)
 }
 
+// keyTypes returns the names and types of the columns of a table's primary key.
 func keyTypes(rel *catalog.Relation) (columns []catalog.Column) {
 	for _, i := range rel.Key {
-		t := rel.Columns[i].Type // a key is an enum's number, which no version of the enum changes
+		// The labels of an enum are left out. A key stores an enum value as a number, which no version of the enum changes.
+		t := rel.Columns[i].Type
 		columns = append(columns, catalog.Column{Name: rel.Columns[i].Name, Type: row.Type{OID: t.OID, Mod: t.Mod}})
 	}
 	return columns
 }
 
-// tableRows are the rows of a table's topic, for one pass of the cleaner.
+// tableRows implements log.Rows for the topic of one table: it tells the log's cleaner which row each record changes. It serves one pass of
+// the cleaner.
 type tableRows struct {
 	definitions []definitionAt
 	readers     map[readerKey]ingest.Reader // created on demand
@@ -217,8 +225,8 @@ type readerKey struct {
 	bySQL      bool
 }
 
-// findDefinition returns the index of the definition for a record that took effect at p. Records from before the table's declaration took effect with
-// the declaration.
+// findDefinition returns the index of the definition that decodes a record which took effect at p. If the topic had records before the table
+// was created over it, the table's first definition decodes those records.
 func (r *tableRows) findDefinition(p log.Position) int {
 	i := len(r.definitions) - 1
 	for i > 0 && p.Less(r.definitions[i].from) {
@@ -227,14 +235,14 @@ func (r *tableRows) findDefinition(p log.Position) int {
 	return i
 }
 
-// isBeforeDeclaration reports whether a record is from before the table was declared over its topic. The table's rules decide what such a
-// record means, whoever wrote it.
+// isBeforeDeclaration reports whether a record that took effect at a Position was already in the topic when the table was created over that
+// topic. Such a record is decoded like a Kafka producer's record, even if SQL wrote it.
 func (r *tableRows) isBeforeDeclaration(at log.Position) bool {
 	first := &r.definitions[0]
 	return first.rel.Starts != nil && first.rel.Replaces == 0 && at.Less(first.from)
 }
 
-// reader returns what decodes the records of SQL, or of clients, under definition i.
+// reader returns the decoder for r.definitions[i]. It decodes the records of SQL commits if bySQL is set, and otherwise those of producers.
 func (r *tableRows) reader(i int, bySQL bool) (_ ingest.Reader, err error) {
 	key := readerKey{i, bySQL}
 	if reader := r.readers[key]; reader != nil {
@@ -285,9 +293,10 @@ func (r *tableRows) Alike(a, b log.Position) bool {
 	return r.findDefinition(a) == r.findDefinition(b) && r.isBeforeDeclaration(a) == r.isBeforeDeclaration(b)
 }
 
-// Forgets implements log.Rows: it reports whether the cleaner may remove a deletion that took effect at a Position. That requires a single
-// partition, because the partition that has a deletion knows nothing of the others. It also excludes records from before the table's
-// declaration: they may have been compacted by record key, which does not know which row a deletion deletes.
+// Forgets implements log.Rows: it reports whether the cleaner may remove a tombstone that took effect at a Position. The topic must have a
+// single partition, because another partition could still have an older record of the deleted row. The table's key must never have changed,
+// and it must never have gained or lost its constraints (era is 0). A tombstone from before the table's creation also stays: the topic may
+// then have been compacted by record key, which does not identify the deleted row.
 func (r *tableRows) Forgets(at log.Position) bool {
 	all := r.definitions
 	return r.topic.Partitions == 1 && all[len(all)-1].era == 0 && !at.Less(all[0].from)

@@ -12,30 +12,33 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The log accepts records faster than the applier stores them, and the applier takes the appends of all relations in one order. One fast
-// producer could thus put seconds of work ahead of every other write. So while other relations are written and the stores have readers, a
-// producer that has many unapplied records waits for the applier. Otherwise the log absorbs the burst, and the applier takes it in fewer,
-// larger ticks.
+// This file applies backpressure to fast producers. The log accepts records faster than the applier writes them to the stores, and the applier
+// processes the appends of all relations in one order. One fast producer could thus put seconds of work ahead of every other write. A producer
+// with many unapplied records therefore waits for the applier, but only while other relations are being written and the stores have readers.
+// At other times the log absorbs the burst, and the applier processes it in fewer, larger ticks.
 const (
 	// maxUnappliedRecords is how many unapplied records a relation may have without its producers waiting.
 	maxUnappliedRecords = 4096
-	// maxFairnessWait bounds the wait of one append, because the applier may be waiting itself, for disk space or at the start.
+	// maxFairnessWait bounds how long one append waits for the applier, because the applier itself may be blocked, by a full disk or during
+	// the server's start.
 	maxFairnessWait = 200 * time.Millisecond
-	// fairnessWindow is how recent both a read and a write of another relation must be for a producer to be slowed down.
+	// A producer is slowed down only if, within the last fairnessWindow, a client has read the stores and another relation has been written.
 	fairnessWindow = 10 * time.Second
 )
 
+// fairness tracks the recent reads and writes, and each relation's unapplied records, from which AdmitFairly decides whether a producer waits.
 type fairness struct {
-	// wasRead is set by each reader, and cleared when a producer notices it.
+	// wasRead is set whenever a client reads the stores. mayDelayOthers clears it, and records the time in lastRead.
 	wasRead atomic.Bool
 
 	mu struct {
 		sync.Mutex
 		lastRead time.Time
-		// newest is the relation that was written last, at newestAt. othersAt is the last write of any other.
+		// newest is the relation that was written last, at the time newestAt. othersAt is the time of the last write to any other relation.
 		newest             delta.RelationID
 		newestAt, othersAt time.Time
-		// unapplied are the produced appends that the applier has not passed, and records sums them by relation.
+		// unapplied are the producers' appends that the applier has yet to apply, oldest first. records counts their records for each
+		// relation.
 		unapplied []producedAppend
 		records   map[delta.RelationID]int64
 	}
@@ -47,17 +50,18 @@ type producedAppend struct {
 	ticket   *log.Ticket
 }
 
-// NoteReader says that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairnessWindow. It also ends
-// the pause in which the applier gathers small commits, and gives Go spare threads during long work.
+// NoteReader records that a client reads the stores, or waits for them. Fast producers may then be slowed down for fairnessWindow. It also
+// ends the pause in which the applier lets small commits accumulate, and gives the Go scheduler extra threads while long computations run.
 func (r *Runner) NoteReader() {
-	if f := &r.fairness; !f.wasRead.Load() { // A store by every reader would move the flag between the cores' caches.
+	if f := &r.fairness; !f.wasRead.Load() { // Writing the flag on every call would make the cores contend for its cache line.
 		f.wasRead.Store(true)
 	}
 	workers.NoteRequest()
 	r.Hurry()
 }
 
-// isAhead reports whether a relation has more than maxUnappliedRecords after the Position applied.
+// isAhead reports whether a relation has more than maxUnappliedRecords records that the applier has yet to apply. applied is the applier's
+// Position.
 func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	s := &f.mu
 	s.Lock()
@@ -73,7 +77,8 @@ func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	return s.records[id] > maxUnappliedRecords
 }
 
-// noteWrites is called by the applier with the appends that it has read.
+// noteWrites records the current time as the last write of each table and stream that the entries write. The applier calls it with the appends
+// that it has read.
 func (f *fairness) noteWrites(snap *catalog.Snapshot, entries []log.Entry) {
 	now := time.Now()
 	for i := range entries {
@@ -119,7 +124,8 @@ func (f *fairness) noteProduced(a producedAppend) {
 	f.mu.records[a.relation] += a.records
 }
 
-// AdmitFairly submits a produced append of a table or stream, once it would not keep the writes of other relations waiting for long.
+// AdmitFairly passes a producer's append for the table or stream id to submit. If the relation's unapplied records could delay other clients,
+// it first waits for the applier, for at most maxFairnessWait.
 func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 	f := &r.fairness
 	if !f.mayDelayOthers(id) {
@@ -134,7 +140,7 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	return t, err
 }
 
-// awaitTurn waits while a relation is far ahead of the applier, for at most maxFairnessWait.
+// awaitTurn waits while a relation has more than maxUnappliedRecords unapplied records, for at most maxFairnessWait.
 func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
 	deadline := time.Now().Add(maxFairnessWait)
 	for {
@@ -145,7 +151,9 @@ func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
 			return
 		}
 		r.Hurry()
-		workers.NoteLong() // The load keeps every core busy, so the other clients' requests would wait for a thread at each hand-over.
+		// The producer's load keeps every core busy. Without extra threads, other clients' requests would wait for a thread whenever they pass
+		// from one goroutine to another.
+		workers.NoteLong()
 		select {
 		case <-changed:
 		case <-time.After(time.Until(deadline)):

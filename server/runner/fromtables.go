@@ -9,9 +9,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// RebuildFromTables decides whether the missing stores can be computed from the heap of tables, after CheckStores has found that the log
-// cannot rebuild them. It returns tick.FromLog if something would be lost that way; if the cause is a view, obstacle describes it. It uses
-// the same fields of o as CheckStores, and a Catalog that must be empty.
+// RebuildFromTables chooses how to rebuild the missing stores when CheckStores has found that the log lacks the records for a replay. It
+// returns tick.ViewsFromTables or tick.ColumnsFromTables if the stores can be computed from the stored rows of tables instead. It returns
+// tick.FromLog if that too would lose data; if a view is the cause, obstacle describes the problem. It uses the same fields of o as
+// CheckStores, and o.Catalog, which must be empty.
 func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle string, _ error) {
 	if o.Tables.Position().IsZero() {
 		return tick.FromLog, "", nil
@@ -27,7 +28,7 @@ func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle
 		if rel.DefinedByPast() || rel.Expires() || snap.FindExpiringInput(rel) != nil {
 			return tick.FromLog, fmt.Sprintf("the rows of materialized view %q are history", rel.Name), nil
 		}
-		// A publication may need changes that only the lost store had.
+		// A publication sends a view's changes to a topic or a webhook. It may still have to send changes that only the lost store had.
 		isPublished := len(snap.Members(func(m *catalog.Member) bool { return m.Relation == rel.ID })) > 0
 		hasLostStore := o.Views.Position().IsZero() || rel.AppendOnly && o.Columnar.DurablePosition().IsZero()
 		if isPublished && hasLostStore {
@@ -43,7 +44,7 @@ func RebuildFromTables(ctx context.Context, o Options) (_ tick.Rebuild, obstacle
 	return tick.ColumnsFromTables, "", nil
 }
 
-// areStreamsInLog reports whether a replay gives every stream the rows that it had.
+// areStreamsInLog reports whether a replay of the log would restore exactly the rows that every stream had.
 func areStreamsInLog(ctx context.Context, o Options) (bool, error) {
 	c, err := readLineage(ctx, o.Log)
 	if err != nil {

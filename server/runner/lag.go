@@ -14,9 +14,9 @@ import (
 // lagPoll is how often a waiting producer checks whether the views have caught up.
 const lagPoll = 5 * time.Millisecond
 
-// Throttle bounds the lag of the views of one relation by delaying the relation's producers. It lets only as many records wait as the views
-// have processed in the last half of the allowed lag. A limit on their age alone would not be enough: by the time the oldest record is too
-// old, a fast producer has added hours of work.
+// Throttle bounds the lag of the views of one relation by delaying the relation's producers. It limits the backlog of unprocessed records to
+// the number that the views have processed in the last lag/2. A limit on the backlog's age alone would not be enough: by the time the oldest
+// record is too old, a fast producer has added hours of work.
 type Throttle struct {
 	lag time.Duration
 	// published returns the Position of the views.
@@ -24,8 +24,8 @@ type Throttle struct {
 
 	mu struct {
 		sync.Mutex
-		// waiting are the admitted appends that the views have not processed, and taken are the appends that they processed recently. The
-		// two counters sum their records.
+		// waiting are the admitted appends that the views have not processed, and taken are the appends that the views processed recently.
+		// waitingRecords and takenRecords count the records in each list.
 		waiting, taken               []admittedAppend
 		waitingRecords, takenRecords int64
 	}
@@ -34,7 +34,8 @@ type Throttle struct {
 type admittedAppend struct {
 	ticket  *log.Ticket
 	records int64
-	// at is when the append was admitted or, in taken, when the views were seen to have processed it.
+	// at is the time of admission while the append is in Throttle's list waiting. In the list taken, it is the time at which the views were
+	// seen to have processed the append.
 	at time.Time
 }
 
@@ -57,20 +58,22 @@ func (t *Throttle) Admit(ctx context.Context, a log.Append, submit func(log.Appe
 
 func countRecords(a log.Append) (n int64) {
 	for _, pb := range a.Batches {
-		for b := range record.Batches(pb.Batch) { // they have been checked
+		for b := range record.Batches(pb.Batch) { // The batches have been validated, so errors are ignored.
 			n += int64(b.Count)
 		}
 	}
 	return n
 }
 
-// reserve counts records as waiting if there is room for more.
+// reserve adds an append's records to the backlog, and reports whether it could. It refuses if the backlog is as large as the views' recent
+// throughput, or if its oldest append has waited longer than the allowed lag.
 func (t *Throttle) reserve(records int64, now time.Time) bool {
 	published, s := t.published(), &t.mu
 	s.Lock()
 	defer s.Unlock()
 	for len(s.waiting) > 0 && s.waiting[0].ticket.IsSettledAt(published) {
-		// After a pause of the producers it is unknown when the views processed the append. Assume that they took no longer than the lag.
+		// Only producers call reserve, so after they have paused it is unknown when the views processed the append. The views are assumed to
+		// have taken no longer than the allowed lag.
 		takenAt := slices.MinFunc([]time.Time{now, s.waiting[0].at.Add(t.lag)}, time.Time.Compare)
 		done := admittedAppend{records: s.waiting[0].records, at: takenAt}
 		s.waiting = s.waiting[1:]

@@ -9,11 +9,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file makes the applier pause briefly after small writes, so that it applies several of them in one tick. A reader ends the pause.
+
 // defaultPace is how long the applier lets small commits accumulate while no reader waits for them. Each tick has a fixed cost of about one
 // small transaction, so fewer ticks save work.
 const defaultPace = 20 * time.Millisecond
 
-// maxCaughtUpEntries is the number of appends in one read of the log above which a follower counts as behind.
+// maxCaughtUpEntries is the most appends that one read of the log may return on a follower that is caught up. After a larger read the follower
+// counts as behind, and its applier does not pause.
 const maxCaughtUpEntries = 1024
 
 // Hurry ends the applier's current pause, or else its next one.
@@ -24,9 +27,9 @@ func (r *Runner) Hurry() {
 	}
 }
 
-// pause waits for Options.Pace, so that the next appends form one tick. It does so if mayGather holds for all entries just applied, and on
-// a follower after entries of any kind. It does not wait if the entries were so many that more may be waiting. Readers of the heap and of
-// versions end the pause with Hurry.
+// pause waits for Options.Pace, so that the next appends accumulate and form one tick. applied are the appends that were just applied. A
+// follower pauses after appends of any kind, and any other node only if mayGather holds for all of them. There is no pause after a large read,
+// because the log may have more appends ready. A reader that waits for the applier ends the pause with Hurry.
 func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	size, follows := 0, r.Follows()
 	for i := range applied {
@@ -38,7 +41,7 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 		}
 	}
 	if size > apply.ReadBytes/4 || follows && len(applied) > maxCaughtUpEntries {
-		return // more may be waiting
+		return // The log may have more appends ready.
 	}
 	select {
 	case <-r.hurry:
@@ -47,7 +50,8 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 	}
 }
 
-// mayGather reports whether an append is a SQL commit, or has only records of user topics without a schema, which enter no store.
+// mayGather reports whether the applier may pause after an append. It may after a SQL commit. It also may after an append that writes only to
+// user topics without a table or stream, because such records enter no store.
 func (r *Runner) mayGather(e *log.Entry) bool {
 	if isSQLCommit := e.Txn != 0 && e.Attachment != nil; isSQLCommit {
 		return true

@@ -26,8 +26,8 @@ import (
 // ErrIncompleteLog is wrapped in the error of a rebuild that would lose rows.
 var ErrIncompleteLog = errors.New("the log no longer has all records that the rows came from")
 
-// CheckStores refuses to rebuild a missing store from a log that lacks some of its records. rebuildsAll reports that the other stores must be
-// rebuilt too: if they have already dropped expired rows, a replay would neither see those rows nor expire them. CheckStores uses the
+// CheckStores refuses to rebuild a missing store if the log lacks some of the store's records. rebuildsAll says that the existing stores must
+// be rebuilt too, for example because they have removed expired rows, which a replay would then neither see nor expire. CheckStores uses the
 // fields FS, Dir, Log, Clock, Tables, Views and Columnar of o. Errors: ErrIncompleteLog.
 func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 	saved, err := checkpoint.Exists(o.FS, o.Dir)
@@ -45,7 +45,8 @@ func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	rebuildsAll = !o.Tables.UndoFloor().IsZero() // a replay takes the changes of tables from their undo records
+	// A replay reads the changes of existing tables from their undo records. If old undo records are gone, the tables must be rebuilt too.
+	rebuildsAll = !o.Tables.UndoFloor().IsZero()
 	hasAnyStore := len(empty) < stores
 	for id, rel := range c.relations {
 		needsExpiredRows := rel.Expires() && (empty["columnar"] || c.isViewInput[id] || rel.Kind == catalog.MaterializedView)
@@ -61,16 +62,16 @@ func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 	return rebuildsAll, err
 }
 
-// CheckAges refuses a store that has been replaced by an older copy, if the log cannot bring it up to date. Every store was durable at the
-// newest checkpoint, and the log keeps all appends after that. So only an older copy can have an append that lacks records after its
-// Position. CheckAges uses the same fields of o as CheckStores. Errors: ErrIncompleteLog.
+// CheckAges refuses a store that has been replaced by an older copy, if the log cannot bring that copy up to date. Every store was durable at
+// the newest checkpoint, and the log keeps all appends after that checkpoint. So if an append after a store's Position has lost records, the
+// store must be an older copy. CheckAges uses the same fields of o as CheckStores. Errors: ErrIncompleteLog.
 func CheckAges(ctx context.Context, o Options) error {
 	saved, err := checkpoint.FindPosition(o.FS, o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	old := map[string]log.Position{"tables": o.Tables.Position(), "views": o.Views.Position(), "columnar": o.Columnar.DurablePosition(), "circuits": saved}
-	// keepBefore leaves in old only the stores that exist and are behind p.
+	// keepBefore removes from the map old each store that is empty or has reached p.
 	keepBefore := func(p log.Position) {
 		maps.DeleteFunc(old, func(_ string, at log.Position) bool { return at.IsZero() || !at.Less(p) })
 	}
@@ -88,7 +89,7 @@ func CheckAges(ctx context.Context, o Options) error {
 	})
 	if errors.Is(err, log.ErrHistoryRemoved) {
 		lastIncomplete = saved
-	} else if err != nil && !errs.Is(err, errs.Corrupt) { // the replay reports damage, with its remedy
+	} else if err != nil && !errs.Is(err, errs.Corrupt) { // The replay reports a damaged log itself, with advice on repair.
 		return err
 	}
 	keepBefore(lastIncomplete)
@@ -114,6 +115,7 @@ func CheckRebuild(ctx context.Context, l log.Log, now time.Time) error {
 	return c.check(ctx, now, true)
 }
 
+// readLineage reads the catalog's topic, and returns what a rebuild needs to know about the relations that it defines.
 func readLineage(ctx context.Context, l log.Log) (*lineage, error) {
 	c := &lineage{log: l, relations: map[delta.RelationID]*catalog.Relation{}, isViewInput: map[delta.RelationID]bool{},
 		topics: map[log.TopicID]*topicInfo{}, foreignKeys: map[[2]log.TopicID]*foreignKeyPeriod{}}
@@ -128,7 +130,7 @@ func readLineage(ctx context.Context, l log.Log) (*lineage, error) {
 	return c, nil
 }
 
-// markInputs marks the relations that a view reads, also through other views.
+// markInputs adds to the set marked each relation that a view reads, directly or through other views.
 func (c *lineage) markInputs(view *catalog.Relation, marked map[delta.RelationID]bool) {
 	for _, id := range view.DependsOn {
 		if in := c.relations[id]; in != nil && !marked[id] {
@@ -158,12 +160,13 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 		if !rel.IsTableOrStream() || !isRebuilt {
 			continue
 		}
-		why, err := c.describeMissing(ctx, rel.Topic, rel.AsTable().Kind) // only erasures rewrite the segments of a keyed stream
+		// A keyed stream counts as a table here, whose compaction is no loss, because only the erasure of a key rewrites its segments.
+		why, err := c.describeMissing(ctx, rel.Topic, rel.AsTable().Kind)
 		if err == nil && why != "" && rel.Expires() {
 			if c.isViewInput[id] {
 				why += ", and a materialized view keeps its expired rows"
 			} else if recent, rerr := c.mayLackRecordsSince(ctx, rel.Topic, time.UnixMicro(rel.Horizon(now))); !recent {
-				why, err = "", rerr // the rows have expired too
+				why, err = "", rerr // The missing records are so old that their rows have expired.
 			}
 		}
 		if err != nil {
@@ -185,19 +188,20 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 	return errs.New(errs.NotFound, "%w: %s", ErrIncompleteLog, strings.Join(lost[:min(len(lost), 10)], "; "))
 }
 
-// hasRepairedStreamRecords reports whether rel has the rejected records of an unsharded stream, and retry_rejected has repaired some.
+// hasRepairedStreamRecords reports whether rel stores the rejected records of an unsharded stream, and the function retry_rejected has
+// inserted the rows of some of those records again. A replay would give the stream such rows twice.
 func (c *lineage) hasRepairedStreamRecords(rel *catalog.Relation) bool {
 	stream := c.relations[rel.Of]
 	return rel.Repaired != nil && stream != nil && stream.Kind == catalog.Stream && stream.Options[catalog.ShardKeyOption] == ""
 }
 
-// lineage is the history of the definitions in the catalog's topic, as far as it says which topics the rows of each relation depend on.
+// lineage summarizes the catalog's history: which topics the rows of each relation depend on, directly or through views and foreign keys.
 type lineage struct {
 	log         log.Log
 	relations   map[delta.RelationID]*catalog.Relation
-	isViewInput map[delta.RelationID]bool // read by a materialized view, also through other views
+	isViewInput map[delta.RelationID]bool // the relations that a materialized view reads, directly or through other views
 	topics      map[log.TopicID]*topicInfo
-	foreignKeys map[[2]log.TopicID]*foreignKeyPeriod // by the topics of the child and the parent
+	foreignKeys map[[2]log.TopicID]*foreignKeyPeriod // by the topics of the referencing and the referenced table
 }
 
 // topicInfo is the topic of a table or stream.
@@ -207,10 +211,10 @@ type topicInfo struct {
 	partitions int32
 }
 
-// foreignKeyPeriod is a foreign key between two tables, and the range of appends during which it existed. to is zero if it still exists.
+// foreignKeyPeriod is the range of Positions during which one table had a foreign key to another. to is zero if the key still exists.
 type foreignKeyPeriod struct {
 	from, to log.Position
-	cascades bool // deleting or updating the parent changes the child
+	cascades bool // Deleting or updating a referenced row changes the referencing rows.
 }
 
 func (c *lineage) read(ctx context.Context) error {
@@ -231,7 +235,7 @@ func (c *lineage) read(ctx context.Context) error {
 	return reader.Err()
 }
 
-// define takes in one record, and reports whether foreign keys may have changed.
+// define applies one record of the catalog to c, and reports whether foreign keys may have changed.
 func (c *lineage) define(r *catalog.Record) bool {
 	old, rel := c.relations[r.ID], r.Relation
 	switch {
@@ -242,7 +246,7 @@ func (c *lineage) define(r *catalog.Record) bool {
 	default:
 		c.relations[r.ID] = rel
 		if r.Topic != nil {
-			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // the log has checked it
+			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // The log has validated the id.
 		}
 		isNew := old == nil && rel.Replaces == 0
 		if rel.IsTableOrStream() && (c.topics[rel.Topic] == nil || isNew) {
@@ -258,7 +262,7 @@ func (c *lineage) define(r *catalog.Record) bool {
 	return old != nil && len(old.ForeignKeys) > 0 || rel != nil && len(rel.ForeignKeys) > 0
 }
 
-// updateForeignKeys notes which foreign keys exist after the append at.
+// updateForeignKeys brings c.foreignKeys up to date with the definitions in force after the append at the Position at.
 func (c *lineage) updateForeignKeys(at log.Position) {
 	for _, k := range c.foreignKeys { // End all periods. The next loop reopens those of the keys that still exist.
 		if k.to.IsZero() {
@@ -307,8 +311,8 @@ func (c *lineage) describeMissing(ctx context.Context, id log.TopicID, kind cata
 		if err == nil && b.End <= first {
 			continue
 		}
-		// Only a read can tell. Records below the start may still be stored, and the start in an external Kafka cluster is learned by
-		// reading.
+		// Only a read shows whether the record at the offset first still exists. Records below the partition's start offset may still be
+		// stored, and the start offset in an external Kafka cluster is learned by reading.
 		_, err = c.log.Read(ctx, p, first, log.ReadLimit{MaxBytes: 1, IncludeDeleted: true})
 		if errors.Is(err, log.ErrOffsetOutOfRange) || errors.Is(err, log.ErrUnknownPartition) {
 			b, _ = c.log.Bounds(p) // zero for a dropped topic
@@ -321,8 +325,9 @@ func (c *lineage) describeMissing(ctx context.Context, id log.TopicID, kind cata
 	return "", nil
 }
 
-// DecidedByDropped is for stores that have missed the records of dropped tables after a Position. It returns the topics of the tables whose
-// rows may be different as a result, each with the name of a dropped table.
+// DecidedByDropped finds the tables whose rows may be wrong because the stores have missed the records of dropped tables after a Position. A
+// foreign key with a dropped table may have decided which records those tables accepted. The result maps the topic of each such table to the
+// name of a dropped table.
 func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[log.TopicID]string, error) {
 	c, err := readLineage(ctx, l)
 	if err != nil {
@@ -336,8 +341,9 @@ func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[l
 	return c.findDependentOnDropped(ctx)
 }
 
-// findDependentOnDropped finds the tables whose rows depended, through a foreign key, on a dropped table whose records the log has lost. SQL
-// writes the outcome of foreign keys into the log, so only records from Kafka producers count.
+// findDependentOnDropped finds the tables whose rows depended, through a foreign key, on a dropped table whose records the log has lost. It
+// maps the topic of each to the dropped table's name. Only records from Kafka producers count, because a replay checks their foreign keys
+// again, whereas SQL writes the outcome of its checks into the log.
 func (c *lineage) findDependentOnDropped(ctx context.Context) (map[log.TopicID]string, error) {
 	lost := map[log.TopicID]string{}
 	for pair, k := range c.foreignKeys {
@@ -378,7 +384,7 @@ func isTransactional(b log.PartitionBatch) bool {
 	return err == nil && h.Transactional()
 }
 
-// mayLackRecordsSince reports whether an append after a time may lack records of a topic.
+// mayLackRecordsSince reports whether the log may have lost records of a topic that were appended after the time t.
 func (c *lineage) mayLackRecordsSince(ctx context.Context, topic log.TopicID, t time.Time) (bool, error) {
 	from, err := c.log.PositionAt(t)
 	if err != nil {
@@ -387,7 +393,7 @@ func (c *lineage) mayLackRecordsSince(ctx context.Context, topic log.TopicID, t 
 	return c.scan(ctx, from, log.Position{}, func(e *log.Entry) bool { return e.Thinned && (e.Lacking == nil || slices.Contains(e.Lacking, topic)) })
 }
 
-// scan reports whether an append in (from, to] matches; a zero to is the log's end.
+// scan reports whether match returns true for any append in (from, to]. If to is zero, it scans to the log's end.
 func (c *lineage) scan(ctx context.Context, from, to log.Position, match func(*log.Entry) bool) (bool, error) {
 	if to.IsZero() {
 		to = c.log.End()

@@ -11,12 +11,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// LacksTime is the text that follows, in a message, the name of a stream that FindUntimed returns.
+// Whether a stream's row is late depends on the time events in log.TimeTopic, which record when the server was stopped or waiting. This file
+// finds the streams that a replay cannot process correctly, because the log has lost the time events for some of their records.
+
+// LacksTime completes an error message about a stream that FindUntimed returns. It follows the stream's name.
 const LacksTime = "lacks the events of " + log.TimeTopic + " that decided which of its rows were late"
 
-// FindUntimed returns the streams whose watermarks decide the rows of a view, and that have records older than the first remaining event in
-// log.TimeTopic. Without those events, a replay would mistake a period in which the server was stopped or waiting for an idle stream, and
-// would drop punctual events as late.
+// FindUntimed returns the streams for which a replay could not tell which rows were late. Such a stream has a watermark that decides the rows
+// of a view, and has records older than the first remaining event in log.TimeTopic. Without the lost events, a replay would take a period in
+// which the server was stopped or waiting as a period in which the stream was idle, and would drop punctual rows as late.
 func FindUntimed(ctx context.Context, l log.Log) ([]delta.RelationID, error) {
 	c, err := readLineage(ctx, l)
 	if err != nil {
@@ -52,7 +55,7 @@ func (c *lineage) findUntimed(ctx context.Context) (lost []delta.RelationID, _ e
 func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
 	topic, _ := c.log.Topic(log.TimeTopic)
 	p := log.Partition{Topic: topic.ID}
-	bounds, _ := c.log.Bounds(p) // They are zero before the first start.
+	bounds, _ := c.log.Bounds(p) // The bounds are zero if the server has never started.
 	if bounds.End == 0 {
 		return log.Position{}, nil
 	}
@@ -60,13 +63,14 @@ func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
 	if !errors.Is(err, log.ErrOffsetOutOfRange) {
 		return log.Position{}, err
 	}
-	bounds, _ = c.log.Bounds(p) // The start in a Kafka cluster is learned by reading.
+	bounds, _ = c.log.Bounds(p) // In an external Kafka cluster, the read above has updated the start offset.
 	if bounds.Start >= bounds.End {
 		return c.log.End(), nil
 	}
 	return c.log.PositionOf(p, bounds.Start)
 }
 
+// mayHaveRecordsAt reports whether a topic had received any record by the Position at. It returns true if the log cannot tell.
 func (c *lineage) mayHaveRecordsAt(id log.TopicID, at log.Position) bool {
 	topic, _ := c.log.TopicByID(id)
 	for i := range topic.Partitions {

@@ -20,24 +20,25 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Options are the parts that a Runner drives.
+// Options are the log, the stores and the settings with which a Runner works.
 type Options = tick.Options
 
-// Runner applies the log to the stores and the views: see the package comment.
+// Runner applies the log to the stores and the materialized views. It runs two stages concurrently: the applier, which turns appends into
+// ticks, and Views, which applies those ticks to the column store and the views.
 type Runner struct {
-	stop context.CancelFunc // ends Options.Stopping
+	stop context.CancelFunc // cancels the context Options.Stopping
 	// Views maintains the materialized views, and writes checkpoints.
 	*maintain.Views
 	o        Options
 	applier  *apply.Applier
-	hurry    chan struct{} // capacity 1: see Hurry
+	hurry    chan struct{} // receives the signal of Hurry, which ends the applier's pause
 	fairness fairness
 	waiters  atomic.Int32 // the number of callers in WaitApplied
 
 	mu struct {
 		sync.Mutex
 		applied log.Position
-		changed chan struct{} // closed and replaced when applied moves
+		changed chan struct{} // closed and replaced when applied advances; nil once Run has ended
 		err     error
 	}
 }
@@ -82,8 +83,8 @@ func Open(o Options) (_ *Runner, err error) {
 	return r, nil
 }
 
-// Stored returns the version that the stores of a stopped server hold, or nil unless all of them are at the log's end. It uses the fields
-// FS, Dir, Log, Tables, Views and Columnar of o, and a Catalog that must be empty.
+// Stored returns a queryable snapshot (a version) of the stores of a stopped server. It returns nil unless all stores are at the log's end. It
+// uses the fields FS, Dir, Log, Tables, Views and Columnar of o, and o.Catalog, which must be empty.
 func Stored(o Options) (*version.Version, error) {
 	return maintain.StoredVersion(o, func(end log.Position) error { return apply.ReadCatalog(&o, end) })
 }
@@ -106,7 +107,7 @@ func (r *Runner) Run(ctx context.Context) error {
 		defer wg.Done()
 		defer r.Views.EndOfTicks()
 		cancel(r.apply(ctx))
-		_ = r.applier.Wait() // Views.Follow reports a failure.
+		_ = r.applier.Wait() // Views.Follow reports the failure of a background write.
 	}()
 	err := r.Views.Follow(ctx)
 	cancel(err)
@@ -168,7 +169,7 @@ func (r *Runner) HasApplied(p log.Position) bool {
 	return !r.mu.applied.Less(p)
 }
 
-// WaitApplied waits until the tables' heap has applied p.
+// WaitApplied waits until the applier has applied the appends up to p to the heap, the row store of tables.
 func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 	for {
 		r.mu.Lock()
@@ -198,7 +199,7 @@ func (r *Runner) WaitApplied(ctx context.Context, p log.Position) error {
 func (r *Runner) Close() error {
 	if r.mu.err != nil && !errs.Is(r.mu.err, errs.Canceled) && r.mu.err != context.Canceled {
 		r.Views.Discard()
-		return nil // after a failure no checkpoint is written; recovery starts from what is on disk
+		return nil
 	}
 	return r.Views.Close()
 }
@@ -209,13 +210,15 @@ func (r *Runner) Filling() (relation, index delta.RelationID, rows, done int64, 
 	return r.applier.Filling()
 }
 
-// StageIndex begins to build an index of a table before its definition commits. rel is that definition.
+// StageIndex begins to build the index x of a table before the index's definition commits. rel is the table's definition with that index.
 func (r *Runner) StageIndex(rel *catalog.Relation, x *catalog.Index) *apply.StagedIndex {
 	return r.applier.StageIndex(rel, x)
 }
 
-// FindAwaited returns a channel for each background job that a commit should wait for, which is closed when the job ends. These are the
-// jobs of the written relations, and the jobs that would hold up all relations if the catalog records were applied at once.
+// FindAwaited returns a channel for each background write that a commit should wait for. The channel is closed when that write ends. The
+// commit has the catalog records in records, and changes the relations in written. It should wait for the background writes of those
+// relations. It should also wait for those that its catalog records depend on, because applying the records would otherwise stall all
+// relations.
 func (r *Runner) FindAwaited(records []*catalog.Record, written []delta.RelationID) (ends []<-chan struct{}) {
 	for _, job := range append(r.applier.FindAwaited(records), r.Views.FindAwaited(records, written)...) {
 		ends = append(ends, job.Done())
