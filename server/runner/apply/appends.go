@@ -12,7 +12,8 @@ import (
 // A tick merges the rows of many appends. This file records, for each stream, which append and partition brought which rows. Views need
 // that to advance their watermarks, and the column store needs it to read a stream's changes between two Positions.
 
-// noteArrival records that the rows which a stream with a watermark has received since the last call came from the given partition.
+// noteArrival attributes a stream's new rows, those gathered since the last call, to the given partition. The stream must have a watermark,
+// which depends on the progress of each partition.
 func (a *Applier) noteArrival(id delta.RelationID, partition int32) {
 	if c := a.streamChanges[id]; c != nil && c.Len() > a.attributedRows[id] {
 		a.attributedRows[id] = c.Len()
@@ -20,7 +21,8 @@ func (a *Applier) noteArrival(id delta.RelationID, partition int32) {
 	}
 }
 
-// noteAppend records in t the time of an append, and how many rows each stream with a watermark has after it.
+// noteAppend records in t.Moment what watermarks need to know about the append e: its time, the rows that it has brought to each partition of
+// a stream with a watermark, and its effect on open Kafka transactions.
 func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	t.Moment.Now, t.Moment.EndsOutage = e.Time, a.endsWait(e)
 	if t.Moment.EndsOutage {
@@ -49,14 +51,14 @@ func (a *Applier) startOfCell(e *log.Entry) int64 {
 	return columnar.StartOfCell(e.Time, a.temporal.leastRetention)
 }
 
-// addStreamToAppend notes that the current append may add rows to c.
+// addStreamToAppend lists c among the streams to which the current append may add rows. It ignores any other kind of relation.
 func (a *Applier) addStreamToAppend(c *tick.Changes) {
 	if c.Rel.Kind == catalog.Stream && !c.Growing {
 		c.Growing, a.streamsInAppend = true, append(a.streamsInAppend, c)
 	}
 }
 
-// endAppend attributes the streams' new rows to the append e.
+// endAppend records, in each stream that has received rows from the append e, that those rows came from e.
 func (a *Applier) endAppend(e *log.Entry) {
 	for _, c := range a.streamsInAppend {
 		if n := len(c.Appends); c.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Len()) {

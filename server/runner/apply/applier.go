@@ -22,9 +22,9 @@ import (
 )
 
 // This file has the applier's work on one tick, which is the changes of a range of appends. The runner calls Next to read appends from the
-// log, CountNextTick to choose how many of them form a tick, and Apply. Apply writes the changes of tables in one batch of their heap, and gathers
-// the rows of streams for the tick. In a replay the heap may have the appends already. There is then no batch, and the changes of tables
-// come from the heap's undo records.
+// log, CountNextTick to choose how many of them form a tick, and Apply. Apply writes the changes of tables in one write batch of the heap,
+// which is the row store, and gathers the rows of streams in the tick. In a replay the heap may have the appends already. There is then no
+// batch, and the changes of tables come from the heap's undo records.
 
 // ReadBytes is about how much of the log the applier reads for one tick. It is large enough that a tick's fixed cost is negligible when the
 // applier is behind, and small enough that a tick is applied in tens of milliseconds.
@@ -34,33 +34,35 @@ const ReadBytes = 4 << 20
 type Applier struct {
 	o   *tick.Options
 	pos log.Position
-	// replayEnd is where the log ended at the start. No store has seen a later append.
+	// replayEnd is where the log ended when the server started. No store had applied a later append, so only the appends up to replayEnd are a
+	// replay.
 	replayEnd log.Position
-	// at is the append whose effects are being applied.
+	// at is the Position of the append that is being applied.
 	at log.Position
 	// fromSQL says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
 	fromSQL bool
-	// tickEnds are the Positions above pos at which a tick must end, in ascending order.
+	// tickEnds are the Positions at which a tick of the replay must end, in ascending order. Each is removed once the applier has reached it.
 	tickEnds []log.Position
 	codecs   map[delta.RelationID]*ingest.Codec
-	// sqlReaders are the readers of the records that SQL wrote; codecs read all other records.
+	// sqlReaders decode the records that SQL wrote. The field codecs has the decoders of all other records.
 	sqlReaders map[delta.RelationID]*ingest.Committed
 	// streamChanges gathers the rows of each stream for the tick.
 	streamChanges map[delta.RelationID]*tick.Changes
-	// touched are the keyed tables whose changes are not in edits and must be read from the heap, because the tick is large or replayed.
+	// touched are the tables whose changes the tick does not hold in memory, because it is large or replayed. Those changes must be read from
+	// the heap's undo records.
 	touched map[delta.RelationID]*catalog.Relation
-	// batch is nil in a replay of appends that the heap already has.
+	// batch is the tick's write batch in the heap of tables. It is nil in a replay of appends that the heap already has.
 	batch *heap.Batch
-	// runs hold each table's changes that wait to be sorted and written to the batch, and gatheredBytes is their approximate size in bytes. edits
-	// are the tick's Edits.
+	// runs has each table's changes that wait to be sorted and written to the batch, and gatheredBytes is their approximate size. edits has
+	// the changes that have been written, and becomes the tick's Edits.
 	runs          map[delta.RelationID]*tableRun
 	gatheredBytes int
 	edits         map[delta.RelationID][]heap.Edit
 	decoder       tick.EditDecoder
 	// watermarked are the streams among streamChanges that have a watermark.
 	watermarked map[delta.RelationID]bool
-	// attributedRows is the number of rows of each watermarked stream that are attributed to an append already. arrivals are the entries of
-	// Moment.Appends for the current append.
+	// attributedRows counts, for each stream with a watermark, the tick's rows whose append and partition have been recorded. arrivals has
+	// those records for the current append, until noteAppend moves them to the tick's Moment.Appends.
 	attributedRows map[delta.RelationID]int
 	arrivals       []ivm.Append
 	// temporal and common have the topics whose appends decide where a tick must end.
@@ -72,36 +74,39 @@ type Applier struct {
 	timeTopic log.TopicID
 	// lastTime is the time of the last append, or zero before the first.
 	lastTime time.Time
-	// forks are the restores in the log's history. They are loaded on first use.
+	// forks are the points at which the database was restored from a backup. They are loaded on first use.
 	forks []log.Fork
 	// streamsInTick are the entries of streamChanges that may have received rows in this tick.
 	streamsInTick []*tick.Changes
 	// streamsInAppend are the entries of streamChanges that may have received rows in the current append.
 	streamsInAppend []*tick.Changes
-	// referenceCounts is the net number of referencing rows that the batch has added, by foreign key and referenced key. waiting has the append's
-	// changes that a constraint has blocked so far. Each is nil while it is empty.
+	// referenceCounts has, by foreign key and referenced key, the number of referencing rows that the batch has added minus the number that it
+	// has removed. waiting has the changes of the current append that violate a constraint so far, and will be tried again. Each is nil while
+	// it is empty.
 	referenceCounts *spill.Index
 	waiting         *waitList
-	// size says whether the changes of the tick's tables fit in memory (large.go), and streams whether the rows of its streams do (reread.go).
+	// size says whether the tick's changes of tables fit in memory (large.go). The field streams says the same of its stream rows (reread.go).
 	size    tickSize
 	streams streamParts
 	// loadingTopics are the topics that were created for tables whose definitions are not committed yet.
 	loadingTopics map[string]bool
 	it            record.Iterator
-	// derived is what the definitions of the current tick derive from earlier data.
+	// derived is the work on existing data that the current tick's definitions require, such as building a new index (derived.go).
 	derived derivations
-	// indexInProgress has the index that is being filled, or nil. The Appliers of the background share it.
+	// indexInProgress has the progress of the index that is being built, or nil. It is shared with the Appliers that run background jobs.
 	indexInProgress *atomic.Pointer[indexProgress]
-	// staged has the indexes that sessions are building ahead of their definitions. It may be used from any goroutine.
+	// staged has the new indexes that sessions are building before their definitions commit. It may be used from any goroutine.
 	staged stagedIndexes
-	// newUnique are the unique indexes that the append has filled from stored rows.
+	// newUnique are the unique indexes that the current append has built from stored rows. endFills completes them at the end of the append.
 	newUnique []newUnique
 	widths    widths
 	decoders  decoders
-	// decodedBytes estimates what codecs, sqlReaders and decoders have read since limitDecoders last dropped them.
+	// decodedBytes estimates how many bytes the cached decoders (codecs, sqlReaders and decoders) have processed since limitDecoders last
+	// dropped them.
 	decodedBytes int64
-	// behind are the tables that a second Applier writes in the background: see background.go. In that second Applier, background is nil.
-	// deferred is the subset of behind for which the current tick queues a job.
+	// behind are the tables that a second Applier writes in background jobs (background.go). deferred is the subset of behind for which the
+	// current tick queues a job. background has the queue of those jobs. It is nil in the second Applier, and the code tests it to tell the
+	// two Appliers apart.
 	behind     relationSet
 	deferred   relationSet
 	background *background
@@ -144,8 +149,9 @@ func (a *Applier) read(ctx context.Context, bytes int) (entries []log.Entry, err
 	return entries, err
 }
 
-// CountNextTick returns how many of entries form the next tick. A tick ends at each Position in a.tickEnds. A change of the catalog is a tick of its own,
-// so that all rows of a relation in a tick have one schema. A tick of several appends has at most the given number of records.
+// CountNextTick returns how many of the leading entries form the next tick. A tick ends at each Position in a.tickEnds. An append that changes
+// the catalog is a tick of its own, so that all rows of a relation in a tick have one schema. The parameter records limits the number of
+// records in a tick of several appends.
 func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	for len(a.tickEnds) > 0 && !a.pos.Less(a.tickEnds[0]) {
 		a.tickEnds = a.tickEnds[1:]
@@ -168,7 +174,8 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 		if hasTemporalEvents && a.changesJoinedTable(&entries[i]) { // An event must not see a later change of a joined table.
 			return i
 		}
-		// A tick has one background job, which would make two tables that are behind wait for each other.
+		// A tick queues at most one background job. If its appends wrote tables that are waiting for different jobs, the new job would make
+		// those tables wait for each other.
 		if job := a.findJob(&entries[i]); job != nil {
 			if awaited != nil && job != awaited {
 				return i
@@ -186,7 +193,8 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	return len(entries)
 }
 
-// skipsTables reports whether replayed ticks omit the changes of tables, which the log and the undo records may no longer have.
+// skipsTables reports whether replayed ticks omit the changes of tables. They do when the column store is rebuilt from the tables' stored
+// rows, because the log and the undo records may no longer have those changes.
 func (a *Applier) skipsTables() bool { return a.o.Rebuild == tick.ColumnsFromTables }
 
 // Apply applies entries, which CountNextTick has chosen, to the heap of tables, and returns their tick.
@@ -196,6 +204,7 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	replaying := !a.o.Tables.Position().Less(to)
 	a.beginMeasuring(entries)
 	if a.size.isLarge {
+		// A large tick reads much of the heap only once, so the heap's block cache must not grow until Apply returns.
 		defer a.o.Tables.FreezeCacheSize()()
 	}
 	if err := a.buildTick(ctx, t, entries, replaying); err != nil {
@@ -210,7 +219,8 @@ func (a *Applier) Apply(ctx context.Context, entries []log.Entry) (*tick.Tick, e
 	return t, nil
 }
 
-// buildTick applies the appends of a tick, and gives the tick its snapshot and the changes of its tables.
+// buildTick applies the appends of a tick, and stores in t a snapshot of the tables and their changes. replaying says that the heap already
+// has these appends.
 func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
 	defer clear(a.touched)
 	err := a.noteCut(t, &entries[len(entries)-1])
@@ -220,7 +230,8 @@ func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	if err := a.write(ctx, t, entries, replaying); err != nil {
 		return err
 	}
-	// A node that may follow cannot append in order to get its first version, so it takes that version from the replay.
+	// A replayed tick normally has no snapshot, and the node appends a record to get its first readable tick. A node that may be a follower
+	// cannot append, so it takes a snapshot at the replayed tick that reaches the heap's Position.
 	if !replaying || a.o.MayFollow() && a.o.Tables.Position() == t.To {
 		if t.Tables, err = a.o.Tables.Snapshot(); err != nil {
 			return err
@@ -241,7 +252,8 @@ func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	return err
 }
 
-// write applies the appends of a tick. In a replay the heap has them already, and there is no batch.
+// write applies the appends of a tick in one write batch of the heap, and commits that batch. If replaying is set, the heap has the appends
+// already, and no batch is opened.
 func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, replaying bool) error {
 	clear(a.deferred)
 	err := a.catchUpFor(&entries[0])
@@ -272,7 +284,8 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	return a.commit()
 }
 
-// writeEach moves the batch from one append to the next, and calls apply with each.
+// writeEach calls apply with each append, after advancing the write batch to that append's Position. At the end it writes the changes that are
+// still buffered to the batch.
 func (a *Applier) writeEach(entries []log.Entry, apply func(*log.Entry) error) error {
 	for i := range entries {
 		if a.batch != nil && i > 0 {
@@ -293,7 +306,7 @@ func (a *Applier) commit() error {
 	return b.Commit()
 }
 
-// discard ends the batch, if there is one, and removes the temporary data of its checks.
+// discard abandons the write batch unless it has been committed, and removes the temporary data of the constraint checks.
 func (a *Applier) discard() {
 	a.closeWaitList()
 	if a.referenceCounts != nil {
@@ -322,7 +335,8 @@ func (a *Applier) takeChanges(t *tick.Tick) {
 // changesOf returns the builder that gathers a stream's rows for the tick.
 func (a *Applier) changesOf(rel *catalog.Relation) *tick.Changes {
 	c := a.streamChanges[rel.ID]
-	if c == nil || c.Rel.Version != rel.Version { // by version, because rows that SQL attaches carry their own copy of the definition
+	// Versions are compared instead of pointers, because the rows that SQL passes along with an append have their own copy of the definition.
+	if c == nil || c.Rel.Version != rel.Version {
 		c = tick.NewChanges(rel)
 		a.streamChanges[rel.ID] = c
 		if rel.Options["watermark"] != "" {

@@ -17,17 +17,17 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// An append that takes long to apply (large.go) must not hold up the appends after it, and neither must a definition that reads earlier
-// data, such as a new index (derived.go). So their tables "fall behind": a second Applier writes them in a background job, while the first
-// continues with all other relations. The later changes of such a table become jobs too, until it has caught up. A job waits only for the
-// earlier jobs of its own tables, and a catalog change waits only for the jobs of the tables that it concerns. The heap makes the readers
-// of those tables wait, and records what a crash would lose: see heap.Omission.
+// An append that takes long to apply (large.go) must not hold up the appends after it. Neither must a definition that reads existing data,
+// such as a new index (derived.go). So the affected tables "fall behind": a second Applier writes them in a background job, while the main
+// Applier continues with all other relations. The later changes of such a table become jobs too, until the table has caught up. A job waits
+// only for the earlier jobs of its own tables, and a catalog change waits only for the jobs of the tables that it concerns. The heap (the row
+// store) makes the readers of those tables wait, and records which writes a crash would lose: see heap.Omission.
 //
-// The heap stores a keyed stream as a table, which falls behind like any other. Of a stream without a key the heap has only the rejected
-// records, so only they fall behind here. The second Applier decodes the large append to find them. The first Applier decodes the later
-// appends as usual, and queues a job only for a tick in which it meets a rejected or retried record.
+// The heap stores a keyed stream as a table, which falls behind like any other table. For a stream without a key the heap stores only the
+// rejected records, so only those records fall behind here. The second Applier decodes the large append to find them. The main Applier decodes
+// the later appends as usual, and queues a job only for a tick that has a rejected record, or a new copy of a record that was rejected.
 
-// relationSet has tables, streams and rejected relations by their ids.
+// relationSet is a set of tables, streams and tables of rejected records, by their ids.
 type relationSet map[delta.RelationID]*catalog.Relation
 
 // background tracks the writes of tables that the main Applier has handed to background jobs.
@@ -37,27 +37,28 @@ type background struct {
 	omitted []heap.Omission
 }
 
-// owns reports whether this Applier writes a relation in the current tick. The first Applier writes the relations that are not behind, and
-// the Applier of a background job writes only the relations of that job.
+// owns reports whether this Applier writes a relation in the current tick. The main Applier writes all relations except those that are left to
+// background jobs (a.behind). The Applier of a background job writes only the relations of that job.
 func (a *Applier) owns(id delta.RelationID) bool {
 	isBehind := a.behind[id] != nil
 	runsInBackground := a.background == nil
 	return isBehind == runsInBackground
 }
 
-// Wait waits until no table is behind. The caller of Apply must call it last.
+// Wait waits until all background writes of tables have ended. It must be called after the last call of Apply.
 func (a *Applier) Wait() error {
 	return workers.WaitAll(context.Background(), a.background.queue.All())
 }
 
-// FindAwaited returns the background jobs for which the applier would wait before it applied some catalog records. Any goroutine may call it.
+// FindAwaited returns the background jobs that must end before the given catalog records can be applied, because the records may affect the
+// tables that those jobs write. Any goroutine may call it.
 func (a *Applier) FindAwaited(records []*catalog.Record) []*workers.Job {
 	return a.background.queue.Find(func(id delta.RelationID) bool {
 		return slices.ContainsFunc(records, func(r *catalog.Record) bool { return a.mayConcern(r, id) })
 	})
 }
 
-// catchUpFor waits for the tables that are behind and that the catalog records of an append concern.
+// catchUpFor waits for the background writes of the tables that the catalog records in the append e may affect.
 func (a *Applier) catchUpFor(e *log.Entry) error {
 	if len(a.behind) == 0 {
 		return nil
@@ -69,14 +70,16 @@ func (a *Applier) catchUpFor(e *log.Entry) error {
 	return a.catchUp(a.FindAwaited(records))
 }
 
-// catchUp waits for some jobs, and then lets this Applier write the tables again that have no job left.
+// catchUp waits for the given background jobs. It then removes each table without a remaining job from a.behind, so that this Applier writes
+// the table itself again.
 func (a *Applier) catchUp(jobs []*workers.Job) error {
 	err := workers.WaitAll(context.Background(), jobs)
 	maps.DeleteFunc(a.behind, func(id delta.RelationID, _ *catalog.Relation) bool { return a.background.queue.Last(id) == nil })
 	return err
 }
 
-// findJob returns the last background job of some relation that an append writes, or nil.
+// findJob returns the last background job of a relation that the append e writes, or nil if there is none. If e writes several relations with
+// jobs, it considers only the first.
 func (a *Applier) findJob(e *log.Entry) *workers.Job {
 	if len(a.behind) == 0 {
 		return nil
@@ -89,10 +92,10 @@ func (a *Applier) findJob(e *log.Entry) *workers.Job {
 	return nil
 }
 
-// chooseBehind chooses the tables whose changes a tick leaves to the background. The tick's definitions are applied already, so a table that
-// it creates or rewrites falls behind like any other.
+// chooseBehind chooses the tables whose changes in this tick a background job will write, and stores them in a.deferred and a.behind. The
+// tick's definitions have been applied already, so a table that the tick creates or rewrites can be chosen too.
 func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
-	left, indexed := a.findSlow(a.derived) // left grows into the set of all relations that are left to the background
+	left, indexed := a.findSlow(a.derived) // The code below adds to left every relation that goes to the background.
 	hasSlowWork := a.size.isSlow || len(left)+len(indexed) > 0
 	usesBackground := len(a.behind) > 0 || hasSlowWork && a.mayFallBehind(entries[0].Position)
 	if !usesBackground {
@@ -116,20 +119,23 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 	return nil
 }
 
-// deferRejected leaves the tick's rejected records of a stream that is behind to the background.
+// deferRejected makes the tick's background job write the rejected records of a stream, because this Applier does not write them at present.
 func (a *Applier) deferRejected(stream *catalog.Relation) {
 	a.deferred.add(a.o.Catalog.Current(), stream, false)
 }
 
-// mayFallBehind reports whether an append may begin to leave work to the background. It may not in a cluster with a member of an earlier
-// release, because that member may copy the heap and would not know that it lacks the unfinished writes. In a replay there is no gain,
-// because no client waits for a single append. During the split of a shard, splitHeap may write any table.
+// mayFallBehind reports whether the append at a Position may start background writes of tables. It returns false in three cases:
+//
+//   - The append is replayed. Nothing would be gained, because no client waits for a single append.
+//   - The cluster has a member of an earlier release. That member may copy the heap, and would not know that it lacks the unfinished writes.
+//   - A shard is being split, during which splitHeap may write any table.
 func (a *Applier) mayFallBehind(at log.Position) bool {
 	return a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
 }
 
-// findUsedRelations returns, for each table that the appends of a tick write, the relations that its changes may read or write. A stream
-// without a key counts if its rejected records expire, or if it gets produced records in a large tick.
+// findUsedRelations returns one set for each table that the given appends write. The set has the relations that applying those changes may
+// read or write. A stream without a key also gets a set if the appends remove some of its rejected records, or if producers write to it in a
+// tick that is too large for memory.
 func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
 	snap := a.o.Catalog.Current()
 	use := func(rel *catalog.Relation, connected bool) {
@@ -137,7 +143,7 @@ func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
 		used.add(snap, rel, connected)
 		list = append(list, used)
 	}
-	for id := range a.ordersOf(&entries[0]).Rejected { // Such an order is alone in its tick.
+	for id := range a.ordersOf(&entries[0]).Rejected { // An append that expires rejected records is alone in its tick.
 		if rel, ok := snap.ByID(id); ok {
 			use(rel, false)
 		}
@@ -181,8 +187,8 @@ func topicsOf(e *log.Entry) iter.Seq[log.TopicID] {
 	}
 }
 
-// add adds a table and its relation of rejected records. If connected is set, it also adds all tables that are connected to it by foreign
-// keys.
+// add adds the table rel, and the relation that stores its rejected records. If connected is set, it does the same for all tables that are
+// connected to rel by foreign keys.
 func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connected bool) {
 	tables := []*catalog.Relation{rel}
 	if connected {
@@ -196,7 +202,7 @@ func (s relationSet) add(snap *catalog.Snapshot, rel *catalog.Relation, connecte
 	}
 }
 
-// mayConcern reports whether a record of the catalog may change how a table is written, or make another table read it.
+// mayConcern reports whether a catalog record may change how a table is written, or may make another table read it through a foreign key.
 func (a *Applier) mayConcern(r *catalog.Record, table delta.RelationID) bool {
 	refersToTable := func(fk catalog.ForeignKey) bool { return fk.Table == table }
 	if r.Relation != nil && slices.ContainsFunc(r.Relation.ForeignKeys, refersToTable) {
@@ -204,7 +210,8 @@ func (a *Applier) mayConcern(r *catalog.Record, table delta.RelationID) bool {
 	}
 	snap := a.o.Catalog.Current()
 	isUsableByTables := r.Type != nil || r.Routine != nil || r.Namespace != nil
-	if isUsableByTables && snap.Version(r.ID) > 0 { // No table uses a new object yet.
+	// Any table may use an existing type, function or schema. A new one has no version yet, and no table uses it.
+	if isUsableByTables && snap.Version(r.ID) > 0 {
 		return true
 	}
 	return snap.Changes(r, table)
@@ -219,6 +226,7 @@ func (s relationSet) overlaps(other relationSet) bool {
 	return false
 }
 
+// listWithIndexes returns the ids of the relations in s and of their indexes.
 func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 	for _, rel := range s {
 		ids = append(ids, rel.ID)
@@ -232,7 +240,8 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 	return ids
 }
 
-// commitAndDefer commits the tick's batch without the tables that are behind, and queues a job in which a second Applier writes their changes.
+// commitAndDefer commits the tick's write batch, which lacks the changes of the tables in a.deferred. It then queues a background job in which
+// a second Applier writes those changes, and describes the job in t.Deferred.
 func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
 	changed := maps.Clone(a.deferred)
 	maps.DeleteFunc(changed, func(id delta.RelationID, _ *catalog.Relation) bool { return a.derived.unchanged[id] != nil })
@@ -285,12 +294,14 @@ func (a *Applier) newBackgroundApplier() *Applier {
 	return second
 }
 
-// keepAttachment returns the log.Entry.Attachment that the background may use after the tick has ended, or nil.
+// keepAttachment returns an append's attachment (its already decoded rows) in a form that a background job may use after the tick has ended.
+// It returns nil if there is no such form, and the job then decodes the records.
 func (a *Applier) keepAttachment(attachment any) any {
 	switch attached := attachment.(type) {
 	case *ingest.Decoded:
-		return new(*attached) // The sequencer clears the original.
-	case *txn.Committed: // Its transaction keeps it open only for as long as one of its own relations is behind.
+		return new(*attached) // This is a copy, because txn.Sequencer clears the original.
+	// A transaction keeps its write buffer open only while a background job writes one of the transaction's relations.
+	case *txn.Committed:
 		if slices.ContainsFunc(attached.Relations(), func(id delta.RelationID) bool { return a.deferred[id] != nil }) {
 			return attached
 		}
@@ -298,7 +309,8 @@ func (a *Applier) keepAttachment(attachment any) any {
 	return nil
 }
 
-// writeOmitted writes the tables in o, which the first Applier has left out of its batch. It is the Apply of the background's Applier.
+// writeOmitted is the work of a background job. It applies entries to the tables and indexes listed in o, which the main Applier has left out
+// of its own write batch.
 func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
 	a.edits, a.behind = map[delta.RelationID][]heap.Edit{}, relationSet{}
 	a.beginMeasuring(entries)
@@ -312,6 +324,7 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 		}
 	}
 	if a.size.isLarge {
+		// A large tick reads much of the heap only once, so the heap's block cache must not grow until this function returns.
 		defer a.o.Tables.FreezeCacheSize()()
 	}
 	if a.batch, err = a.o.Tables.BeginOmitted(o, entries[0].Position, entries[len(entries)-1].Position); err != nil {
@@ -319,7 +332,8 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 	}
 	defer a.discard()
 	err = a.writeEach(entries, func(e *log.Entry) error {
-		_, err := a.derive(ctx, a.derived, e.Position) // An append that derives anything is alone in its tick.
+		// An append whose definitions require work on existing data is alone in its tick, so that work is done only once.
+		_, err := a.derive(ctx, a.derived, e.Position)
 		if err == nil {
 			err = a.applyRecords(ctx, e)
 		}
@@ -331,8 +345,8 @@ func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []l
 	return a.commit()
 }
 
-// replayOmitted writes what the heap lacks of a replayed tick. A replay ends a tick at both ends of each heap.Omission, the record of
-// background writes that a crash has interrupted.
+// replayOmitted repeats the background writes of a replayed tick that a crash has interrupted. The heap records each range of such writes as a
+// heap.Omission. A replay ends a tick at both ends of each range, so a tick is either wholly inside the range or outside it.
 func (a *Applier) replayOmitted(ctx context.Context, entries []log.Entry) error {
 	g := a.background
 	if len(g.omitted) == 0 || a.pos.Less(g.omitted[0].From) {

@@ -12,10 +12,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a record from a Kafka producer, as opposed to
-// SQL, deletes a referenced row or changes a referenced unique value. All effects are computed and checked before the batch gets any, so the
-// record is either applied with all of them or not at all. The effects have no records of their own: like the rows, they follow from the
-// log's prefix.
+// This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a record from a Kafka producer, as opposed to SQL,
+// deletes a referenced row or changes a referenced unique value. Each resulting change of a row is called an effect. All effects are computed
+// and checked before any is written, so the record is applied either with all of its effects or not at all. The effects are not written to the
+// log, because a replay of the log computes the same effects again.
 
 // effects are the changes that a producer's change of one row causes through foreign keys, beginning with that change itself.
 type effects struct {
@@ -24,21 +24,22 @@ type effects struct {
 	// isRestricted says that an effect removes a key that a NO ACTION or RESTRICT foreign key may reference. Such references are checked when
 	// all effects are known.
 	isRestricted bool
-	// knowsUnique says that the unique values which these changes free and take have been recorded.
+	// knowsUnique says that noteUnique has recorded which unique values these changes remove and add.
 	knowsUnique bool
 }
 
-// violationError is the error with which the search for effects ends at the violation of a constraint.
+// violationError wraps the violation of a constraint as an error, which ends the computation of a foreign key's cascading changes.
 type violationError struct{ *violation }
 
 func (s violationError) Error() string { return s.reason }
 
 func newViolationError(at, reason string) error { return violationError{&violation{at, reason}} }
 
-// applyReferentialActions applies the changes that a producer's change of a row causes in referencing rows. If a constraint forbids the change, it
-// applies none and returns the violation.
+// applyReferentialActions carries out the ON DELETE and ON UPDATE actions that a producer's change c causes in the referencing rows. It does
+// not write c itself. If a constraint forbids the change, it writes nothing and returns the violation.
 func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, error) {
-	// Only a deletion removes a primary key, whereas an update too may remove a referenced value of a unique index (fk.Index).
+	// A deletion can remove any referenced key. An update keeps the primary key, so it matters only to a foreign key that references a unique
+	// index (fk.Index is not 0).
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), c.Relation) {
 		referred = referred || c.Row == nil || fk.Index != 0
@@ -66,7 +67,8 @@ func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, e
 	return nil, e.eachCaused(func(f *effect) error { return a.writeRow(&f.RecordChange) })
 }
 
-// find lists all effects, and checks the rows that they leave behind. Errors: violationError for the first violation of a constraint.
+// find computes all changes that the producer's change causes through foreign keys, and checks the resulting rows against their constraints.
+// Errors: violationError for the first violation of a constraint.
 func (e *effects) find() error {
 	if err := e.eachRemoval(e.cascade); err != nil {
 		return err
@@ -85,13 +87,15 @@ func (e *effects) find() error {
 	return e.eachLast(e.claimUnique)
 }
 
-// comparesEffects reports whether the effects on a table are checked against each other too. Earlier releases checked them only against the
-// stored rows, and so must their replay.
+// comparesEffects reports whether the cascading changes to a table are checked for duplicates among themselves, as well as against the stored
+// rows. Earlier releases checked them only against the stored rows. A table that those releases defined keeps that rule, so that a replay
+// gives the same rows.
 func comparesEffects(table *catalog.Relation) bool {
 	return table.Mapping >= catalog.WatermarkSemantics
 }
 
-// claimUnique checks that no other effect has left a row with a unique value of the row of f.
+// claimUnique records the unique values of the row that the change f writes. It returns a violationError if an earlier call has recorded one
+// of those values for another row.
 func (e *effects) claimUnique(f *effect) error {
 	if f.Row == nil || !comparesEffects(f.Relation) {
 		return nil
@@ -108,7 +112,8 @@ func (e *effects) claimUnique(f *effect) error {
 	return e.setUnique(uniqueClaimed, f.Relation, f.Row, 1)
 }
 
-// eachCaused calls fn with the last effect on each row, unless that is the producer's own change.
+// eachCaused calls fn with the last change of each row that a foreign key's action has changed. It skips the producer's own change, which is
+// at offset 0.
 func (e *effects) eachCaused(fn func(*effect) error) error {
 	if e.count == 1 {
 		return nil
@@ -121,7 +126,8 @@ func (e *effects) eachCaused(fn func(*effect) error) error {
 	})
 }
 
-// removal is a key that an effect takes from a row, with a foreign key by which the rows of child may reference it.
+// removal says that the change "by" has removed a referenced key, by deleting or updating the row that had it. The rows of the table child may
+// reference that key through fk.
 type removal struct {
 	by    *effect
 	key   []byte
@@ -138,7 +144,8 @@ func (r removal) isRestricted() bool {
 	return action == catalog.NoAction || action == catalog.Restrict
 }
 
-// eachRemoval calls fn with the removals of all effects, including those that fn adds.
+// eachRemoval calls fn for each key that a change in e removes, once for each foreign key that may reference the key. It also visits the
+// changes that fn adds to e.
 func (e *effects) eachRemoval(fn func(removal) error) error {
 	return e.each(func(f *effect) error {
 		if f.old == nil {
@@ -146,7 +153,7 @@ func (e *effects) eachRemoval(fn func(removal) error) error {
 		}
 		for child, fk := range rows.Referring(e.a.o.Catalog.Current(), f.Relation) {
 			key, ok := rows.ParentKey(f.Relation, fk, f.old)
-			if !ok || len(fk.Key) == 0 { // a foreign key has no index if an early release created it
+			if !ok || len(fk.Key) == 0 { // A foreign key from an early release has no index (fk.Key is empty).
 				continue
 			}
 			if f.now != nil {
@@ -177,7 +184,8 @@ func (e *effects) cascade(r removal) error {
 	})
 }
 
-// eachChild calls fn with each row that references a removed key, as the effects so far have left that row. at is valid during the call.
+// eachChild calls fn with each row that references the removed key, after the changes in e so far. The argument at is that row's primary key,
+// and is valid only during the call.
 func (e *effects) eachChild(r removal, fn func(at []byte, child row.Row) error) (err error) {
 	it := e.a.batch.IndexScan(r.fk.ID, r.key, row.After(r.key), false)
 	for err == nil && it.Next() {
@@ -196,7 +204,8 @@ func (e *effects) eachChild(r removal, fn func(at []byte, child row.Row) error) 
 	return err
 }
 
-// childAt returns the row that an entry of the foreign key's index names, or nil if an effect has deleted it.
+// childAt returns the row of r.child whose primary key is at, after the changes in e so far. It returns nil if one of them has deleted the
+// row.
 func (e *effects) childAt(r removal, at []byte) (row.Row, error) {
 	f, err := e.last(r.child.ID, at)
 	if err != nil {
@@ -215,8 +224,8 @@ func (e *effects) childAt(r removal, at []byte) (row.Row, error) {
 	return rows.Decode(r.child, encoded)
 }
 
-// applyAction applies the ON DELETE or ON UPDATE action of fk to the child row r, whose key is at. now is the new parent row, or nil if the
-// parent was deleted.
+// applyAction adds to e the change that the ON DELETE or ON UPDATE action of fk makes to the referencing row r, whose primary key is at. The
+// parameter now is the referenced row after its update, or nil if that row was deleted.
 func (e *effects) applyAction(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) error {
 	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
@@ -239,7 +248,7 @@ func (e *effects) applyAction(child, parent *catalog.Relation, fk *catalog.Forei
 	if err == nil {
 		err = codec.Generate(next)
 	}
-	if err != nil { // such as a division by zero in a generated column
+	if err != nil { // A generated column may fail, for example with a division by zero.
 		return newViolationError(dependencyKey(fk.ID, at), fmt.Sprintf("%v in table %q", err, child.Name))
 	}
 	change := ingest.RecordChange{Relation: child, Key: rows.Key(nil, child, next), Row: next}
@@ -275,7 +284,7 @@ func (e *effects) checkRestricted(r removal) error {
 	if e.count == 1 {
 		return refused
 	}
-	return e.eachChild(r, func([]byte, row.Row) error { return refused }) // Other effects may have removed the referencing rows.
+	return e.eachChild(r, func([]byte, row.Row) error { return refused }) // Other cascades may have removed the referencing rows.
 }
 
 // checkRow checks a row that an ON DELETE or ON UPDATE action has written against the constraints of its table.
@@ -306,7 +315,7 @@ func (e *effects) checkRow(f *effect) error {
 	return violationError{o}
 }
 
-// supplies reports whether the effects write a referenced row or unique value.
+// supplies reports whether one of the changes in e writes the row or the unique value that a foreign key references.
 func (e *effects) supplies(to rows.Reference) (bool, error) {
 	if to.Index != 0 {
 		return e.hasUnique(uniqueSupplied, to)
@@ -315,7 +324,8 @@ func (e *effects) supplies(to rows.Reference) (bool, error) {
 	return f != nil && f.Row != nil, err
 }
 
-// removes reports whether the effects remove a referenced row or unique value, which the batch still has.
+// removes reports whether the changes in e remove the row or the unique value that a foreign key references. The write batch cannot tell,
+// because it does not have these changes yet.
 func (e *effects) removes(to rows.Reference) (bool, error) {
 	switch {
 	case to.Parent == nil:
@@ -323,14 +333,15 @@ func (e *effects) removes(to rows.Reference) (bool, error) {
 	case to.Index == 0:
 		f, err := e.last(to.Parent.ID, to.Key)
 		return f != nil && f.Row == nil, err
-	case to.Parent.Mapping == 0: // releases with Mapping 0 lacked this check, and so must their replay
+	// The release that defined this table lacked the check, and a replay must give the same rows.
+	case to.Parent.Mapping == 0:
 		return false, nil
 	}
 	return e.hasUnique(uniqueVacated, to)
 }
 
-// hasUnique reports whether the effects free (group is uniqueVacated) or take (uniqueSupplied) a referenced unique value. All effects
-// must be known.
+// hasUnique reports whether the changes in e remove (if group is uniqueVacated) or write (if group is uniqueSupplied) a referenced value of a
+// unique index. No change may be added to e after the first call.
 func (e *effects) hasUnique(group uint32, to rows.Reference) (bool, error) {
 	if !e.knowsUnique {
 		e.knowsUnique = true
@@ -342,7 +353,8 @@ func (e *effects) hasUnique(group uint32, to rows.Reference) (bool, error) {
 	return n == 1, err
 }
 
-// noteUnique records the unique values that the changes free (uniqueVacated) and take (uniqueSupplied).
+// noteUnique records the values of unique indexes that the changes in e remove (uniqueVacated) and write (uniqueSupplied). A value that some
+// row has after all changes does not count as removed.
 func (e *effects) noteUnique() error {
 	err := e.each(func(f *effect) error {
 		if err := e.setUnique(uniqueVacated, f.Relation, f.old, 1); err != nil {
@@ -356,7 +368,7 @@ func (e *effects) noteUnique() error {
 	return e.eachLast(func(f *effect) error { return e.setUnique(uniqueVacated, f.Relation, f.Row, 0) })
 }
 
-// setUnique sets the number of each unique value of a row, which may be nil.
+// setUnique stores n, in the given key space of e.index, for each value that the row r has in a unique index. r may be nil.
 func (e *effects) setUnique(group uint32, rel *catalog.Relation, r row.Row, n uint64) error {
 	if r == nil {
 		return nil
@@ -369,7 +381,7 @@ func (e *effects) setUnique(group uint32, rel *catalog.Relation, r row.Row, n ui
 	return nil
 }
 
-// hasEntry reports whether r has the referenced value in the referenced unique index.
+// hasEntry reports whether the row r has the value that a foreign key references, in the unique index to.Index.
 func hasEntry(to rows.Reference, r row.Row) bool {
 	for x, entry := range rows.Unique(to.Parent, r) {
 		if x.ID == to.Index && string(entry) == string(to.Key) {
@@ -379,7 +391,8 @@ func hasEntry(to rows.Reference, r row.Row) bool {
 	return false
 }
 
-// touchReferring adds to the tables that a replayed tick has changed those that its changes may have reached by foreign keys.
+// touchReferring extends a.touched, the tables that a replayed tick has changed, by the tables to which those changes may have cascaded
+// through foreign keys. The log has no records of cascaded changes.
 func (a *Applier) touchReferring() {
 	snap := a.o.Catalog.Current()
 	var queue []*catalog.Relation

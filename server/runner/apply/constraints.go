@@ -15,12 +15,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file checks produced records, which come from Kafka producers and the like and not from SQL, against UNIQUE and FOREIGN KEY
-// constraints. The outcome depends only on the log's prefix. The records of one append may depend on each other in any order, and all
-// records of a Kafka transaction take effect with the append that commits it. So a change that violates a constraint is not rejected at
-// once. It waits until the end of the append, where resolveBlocked tries it again, and rejects it only if the violation remains.
+// This file checks the records of Kafka producers, and all other records that do not come from SQL, against UNIQUE and FOREIGN KEY
+// constraints. The outcome depends only on the log up to that record, so a replay decides the same. The records of one append may depend on
+// each other in any order, and all records of a Kafka transaction take effect with the append that commits it. So a change that violates a
+// constraint is not rejected at once. It waits in a waitList until the end of the append, where resolveBlocked tries it again, and rejects it
+// only if the violation remains.
 
-// resolveBlocked applies the waiting changes that are now valid, and rejects the others.
+// resolveBlocked runs at the end of an append. It tries again each change that has violated a constraint, applies the changes that have become
+// valid, and rejects the others.
 func (a *Applier) resolveBlocked() error {
 	l := a.waiting
 	if l == nil {
@@ -55,7 +57,8 @@ func (a *Applier) closeWaitList() {
 	}
 }
 
-// retry tries each waiting change once, and again whenever the row, unique value or reference that has blocked it changes.
+// retry tries once more to apply each change in l that a constraint has blocked. It tries a change again whenever another change adds or
+// removes the row, unique value or reference that has blocked it.
 func (a *Applier) retry(l *waitList) (err error) {
 	l.isRetrying = true
 	defer func() { l.isRetrying = false }()
@@ -96,10 +99,11 @@ func (a *Applier) retryChange(l *waitList, i int) error {
 	return l.makeRoom()
 }
 
-// tryProduced applies a producer's change of a row, or returns the violation of a constraint that blocks it.
+// tryProduced applies a producer's change of a row, or returns the violation of a constraint that blocks it. It is applyChecked for a change
+// whose row may still have to be decoded.
 func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *violation, err error) {
 	if isOnlyEncoded := c.Row != nil && len(c.Row) == 0; isOnlyEncoded {
-		c = new(*c) // a copy, because the sequencer shares the original
+		c = new(*c) // This is a copy, because txn.Sequencer also uses the original.
 		if c.Row, err = rows.Decode(c.Relation, c.Encoded); err != nil {
 			return nil, err
 		}
@@ -107,8 +111,8 @@ func (a *Applier) tryProduced(c *ingest.RecordChange) (_ *violation, err error) 
 	return a.applyChecked(c)
 }
 
-// violation is what blocks a change: a referenced row that is missing, or a unique entry or a reference that exists. at identifies that row,
-// entry or reference (see dependencyKey).
+// violation says why a constraint blocks a change: a referenced row is missing, another row has the same unique value, or a row still
+// references the key that the change removes. at identifies that row, value or reference (see dependencyKey), and reason is the error message.
 type violation struct{ at, reason string }
 
 // dependencyKey returns a map key for a row of a relation, an entry of a unique index, or the references to one key through a foreign key.
@@ -124,7 +128,8 @@ func (a *Applier) unblock(id delta.RelationID, key []byte) {
 	}
 }
 
-// storeBlocked stores the changes that were last added to the waitList, each with its record. All of them come from b, in its order.
+// storeBlocked saves the blocked changes ws in the waitList, each with its original record, which is needed if the change is rejected. ws must
+// be the changes that were last added to the list. They must all come from the batch b, and be in the order of its records.
 func (a *Applier) storeBlocked(ws []blockedChange, b log.PartitionBatch) error {
 	index := int32(0)
 	for h, err := range record.Batches(b.Batch) {
@@ -211,7 +216,8 @@ func dependencyKeyOf(fk *catalog.ForeignKey, to rows.Reference) string {
 	return dependencyKey(fk.Table, to.Key)
 }
 
-// parentExists reports whether the row that a change refers to exists once that change is applied.
+// parentExists reports whether the row that the change c references through a foreign key will exist once c is applied. A row may reference
+// itself.
 func (a *Applier) parentExists(to rows.Reference, c *ingest.RecordChange) (bool, error) {
 	own := to.Parent.ID == c.Relation.ID
 	if to.Index == 0 && own && string(to.Key) == string(c.Key) {
@@ -230,8 +236,9 @@ func (a *Applier) parentExists(to rows.Reference, c *ingest.RecordChange) (bool,
 	return hasEntry(to, c.Row) || found && string(holder) != string(c.Key), err
 }
 
-// isReferenced reports whether any row references key, a key of the row old that c replaces or deletes. old itself does not count. The result
-// combines the stored index, which lacks the batch's changes, with a.referenceCounts.
+// isReferenced reports whether any row of the table child references key through fk. key belongs to the row old, which the change c replaces
+// or deletes, so a reference from old itself does not count. The stored index lacks the changes of the current write batch, so
+// a.referenceCounts corrects the count.
 func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, key []byte, c *ingest.RecordChange, old row.Row) (bool, error) {
 	n, err := a.countNewReferences(fk.ID, key)
 	if err != nil {
@@ -249,7 +256,8 @@ func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, 
 	return n > 0, it.Close()
 }
 
-// countNewReferences returns the net number of rows that the batch has made reference a key through a foreign key.
+// countNewReferences returns how many references to a key through the foreign key fk the current write batch has added, minus those that it
+// has removed.
 func (a *Applier) countNewReferences(fk delta.RelationID, key []byte) (int64, error) {
 	if a.referenceCounts == nil {
 		return 0, nil
@@ -258,10 +266,11 @@ func (a *Applier) countNewReferences(fk delta.RelationID, key []byte) (int64, er
 	return int64(n), err
 }
 
-// countReference counts an entry of a foreign key's index that the batch has added (change is 1) or removed (change is -1). The entry ends with key,
-// the key of the referencing row.
+// countReference updates a.referenceCounts when the write batch adds (change is 1) or removes (change is -1) an entry of a foreign key's
+// index. The entry consists of the referenced key and then the parameter key, which is the primary key of the referencing row.
 func (a *Applier) countReference(x *catalog.Index, entry, key []byte, change int64) error {
-	if !x.Foreign || a.size.isLargeAppend() && a.fromSQL { // a large SQL transaction has many entries, and needs no checks
+	// A large SQL transaction would need many counts, and no check would read them, because SQL has validated its rows.
+	if !x.Foreign || a.size.isLargeAppend() && a.fromSQL {
 		return nil
 	}
 	to := entry[:len(entry)-len(key)]
@@ -276,7 +285,8 @@ func (a *Applier) countReference(x *catalog.Index, entry, key []byte, change int
 		a.referenceCounts = a.o.RetryingSpill().NewIndex(limit.Bytes(a.o.TickBytes() / waitShare))
 	}
 	a.referenceCounts.Set(uint32(x.ID), to, uint64(n+change))
-	if !a.size.isUnbounded && !a.size.isLarge { // The size of the tick bounds the counts.
+	// A tick of bounded size has few counts, which can all stay in memory.
+	if !a.size.isUnbounded && !a.size.isLarge {
 		return nil
 	}
 	return a.referenceCounts.MakeRoom()

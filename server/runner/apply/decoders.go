@@ -12,12 +12,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The rows of a stream's produced batch depend only on its records, its place in the log and the stream's definition. The batches of a tick
-// are therefore decoded in parallel before the tick is applied, and the applier takes the results in the log's order.
+// The rows that a producer's record batch adds to a stream depend only on its records, its place in the log and the stream's definition. The
+// batches of a tick are therefore decoded in parallel before the tick is applied, and the applier uses the results in the log's order.
 const (
-	// minPooledBatch is the number of records from which a batch is worth an Arrow record of its own.
+	// minPooledBatch is the fewest records that a batch must have to be decoded by a worker, which builds a separate Arrow record for it.
 	minPooledBatch = 32
-	// minPooledTick is the number of records in such batches from which workers are started.
+	// minPooledTick is the fewest records that a tick must have, in batches of at least minPooledBatch, for the workers to be started.
 	minPooledTick = 2048
 )
 
@@ -27,7 +27,9 @@ type decodedBatch struct {
 	batch []byte
 	place ingest.Place
 
-	rows    arrow.Record // if nil, the applier decodes the batch itself, and gets any error then
+	// rows is nil if no worker has decoded the batch, or if decoding has failed. The applier then decodes the batch itself, and reports any
+	// error.
+	rows    arrow.Record
 	faults  []ingest.Fault
 	retried []ingest.Retried
 }
@@ -37,7 +39,7 @@ type batchID struct {
 	offset    int64
 }
 
-// decoders is the pool that decodes streams.
+// decoders decodes the record batches of streams on several workers, and keeps the results until the applier uses them.
 type decoders struct {
 	// byWorker has each worker's decoders. They are valid for the catalog snap.
 	byWorker []map[delta.RelationID]*streamDecoder
@@ -50,7 +52,8 @@ type streamDecoder struct {
 	rows  *row.Builder
 }
 
-// decodeAhead decodes the large produced batches of streams among the appends of a tick.
+// decodeAhead decodes, in parallel, the large record batches that producers have written to streams in the given appends. It keeps the results
+// in d.decoded for decodeStream.
 func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries []log.Entry) {
 	if d.snap != snap {
 		*d = decoders{snap: snap, decoded: map[batchID]*decodedBatch{}}
@@ -79,7 +82,8 @@ func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries 
 	for len(d.byWorker) < n {
 		d.byWorker = append(d.byWorker, map[delta.RelationID]*streamDecoder{})
 	}
-	_ = workers.EachOn(n, len(batches), func(worker, i int) error { return batches[i].decode(o, d.byWorker[worker]) }) // see decodedBatch.rows
+	// An error can be ignored here, because decodeStream decodes a failed batch again and then returns the error.
+	_ = workers.EachOn(n, len(batches), func(worker, i int) error { return batches[i].decode(o, d.byWorker[worker]) })
 }
 
 func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamDecoder) (err error) {
@@ -90,7 +94,8 @@ func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamD
 			return err
 		}
 	}
-	delete(own, b.rel.ID) // after a failure its builder has a part of the batch
+	// The decoder is cached again only after a success, because a failure leaves some rows of the batch in its builder.
+	delete(own, b.rel.ID)
 	if b.faults, err = d.codec.DecodeColumns(d.rows, b.batch, b.place); err == nil {
 		b.rows, b.retried = d.rows.Lend(), d.codec.Retried()
 		own[b.rel.ID] = d
@@ -98,7 +103,8 @@ func (b *decodedBatch) decode(o *tick.Options, own map[delta.RelationID]*streamD
 	return err
 }
 
-// decodeStream adds the rows of a batch to the changes of a stream.
+// decodeStream adds the rows of a record batch to the tick's changes of a stream, using the result of decodeAhead if there is one. It returns
+// the invalid records, and the records that are new copies of rejected records.
 func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (faults []ingest.Fault, retried []ingest.Retried, err error) {
 	id := batchID{b.Partition, b.BaseOffset}
 	ahead := a.decoders.decoded[id]
@@ -115,11 +121,12 @@ func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (fau
 	return faults, retried, err
 }
 
-// decodedShare is the part of the views' memory that the decoders of all relations may keep alive.
+// The cached decoders of all relations may keep 1/decodedShare of Options.Memory alive.
 const decodedShare = 8
 
-// limitDecoders is called before each tick. A decoder keeps its last batch alive, and a buffer for its decompressed records. With many
-// relations that adds up, so all decoders are dropped whenever the batches since the last time exceed decodedShare.
+// limitDecoders bounds the memory of the cached decoders, and is called before each tick. A decoder keeps its last batch alive, and a buffer
+// for its decompressed records. With many relations that adds up, so all decoders are dropped once they have together processed more than
+// 1/decodedShare of Options.Memory.
 func (a *Applier) limitDecoders(entries []log.Entry) {
 	if a.decodedBytes > int64(a.o.Memory.Limit()/decodedShare) {
 		clear(a.codecs)

@@ -8,6 +8,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file applies the records of the catalog's topic, which create, alter and drop relations, and removes the data of what they drop.
+
 func decodeDefinitions(e *log.Entry) (records []*catalog.Record, err error) {
 	for _, b := range e.Batches {
 		if b.Partition.Topic != log.CatalogTopicID {
@@ -27,7 +29,7 @@ func (a *Applier) applyDefinitions(t *tick.Tick, e *log.Entry) error {
 		return err
 	}
 	for _, r := range records {
-		if r.Topic != nil && r.Relation == nil { // the topic may be for a table that is defined later
+		if r.Topic != nil && r.Relation == nil { // The topic may be for a table that a later append defines.
 			a.loadingTopics[r.Topic.ID] = !r.Topic.Dropped
 		}
 	}
@@ -45,7 +47,8 @@ func (a *Applier) applyDefinitions(t *tick.Tick, e *log.Entry) error {
 	return nil
 }
 
-// redefine removes from the heap of tables what a changed definition has dropped. What it adds is derived later: see derived.go.
+// redefine removes from the heap the rows and indexes that the change of a definition has dropped. before is nil for a new relation, and after
+// is nil for a dropped relation. New indexes and rows are computed later: see derived.go.
 func (a *Applier) redefine(before, after *catalog.Relation) error {
 	if a.o.Defined != nil {
 		a.o.Defined(before, after)
@@ -75,7 +78,8 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	return nil
 }
 
-// ReadCatalog applies the catalog's records up to start; later ones are applied as the applier meets them.
+// ReadCatalog loads o.Catalog from the catalog's topic, up to and including the Position start. The applier applies the later records when it
+// reaches them.
 func ReadCatalog(o *tick.Options, start log.Position) error {
 	reader := catalog.ReadUnpruned(context.Background(), o.Log, start)
 	for reader.Next(context.Background()) {

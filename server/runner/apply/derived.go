@@ -16,13 +16,15 @@ import (
 // before it applies the append's own records. That may take long, so the work goes to a background job, as a large change does
 // (background.go).
 
-// derivations are what the definitions of one append derive from earlier data.
+// derivations list the work on existing data that the definitions of one append require: indexes to build, topics to read, and rejected
+// records to remove.
 type derivations struct {
 	indexes []newIndex
-	// declared are the relations whose topics have earlier records.
+	// declared are the new relations that are created over topics which already have records.
 	declared []*catalog.Relation
 	removals []rejectedRecords
-	// unchanged are the tables that fall behind only for a new index. Their rows stay readable until a later append is left to the background.
+	// unchanged are the tables for which a background job only builds a new index. Their rows stay readable meanwhile, until a later append
+	// changes them in a background job too.
 	unchanged relationSet
 }
 
@@ -30,11 +32,11 @@ type derivations struct {
 type newIndex struct {
 	rel   *catalog.Relation
 	index *catalog.Index
-	// isStaged says that a session has written the entries already.
+	// isStaged says that the session which creates the index has already written its entries (staged.go).
 	isStaged bool
 }
 
-// findDerivations returns the derivations for the definitions of a tick, which the append e has applied.
+// findDerivations returns the work on existing data that the changed definitions in t require. e is the append that has changed them.
 func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, err error) {
 	d.removals = a.findRemovals(t)
 	for _, changed := range t.Changed { // Only the last append of a tick changes definitions.
@@ -54,9 +56,9 @@ func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, er
 	return d, nil
 }
 
-// findSlow returns the relations whose new definitions must read existing data, and so should be written in the background.
-// declared has the relations over existing topics, and the relations that their records may read or write.
-// indexed has the tables that have rows and get an index which no session has built ahead.
+// findSlow returns the relations whose new definitions must read existing data, and so should be written in the background. The result
+// declared has the relations that are created over existing topics, and the other relations that applying those topics' records may read or
+// write. The result indexed has the non-empty tables with a new index that no session has built in advance.
 func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 	snap := a.o.Catalog.Current()
 	declared, indexed = relationSet{}, relationSet{}
@@ -66,14 +68,17 @@ func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 		}
 	}
 	for _, rel := range d.declared {
-		if rel.Starts != nil { // In a Kafka cluster even a new topic has further offsets, for the markers of transactions.
+		// Starts is set only if the relation has taken over an existing topic. The topic's offsets alone do not show that, because in an
+		// external Kafka cluster even a new topic has offsets for transaction markers.
+		if rel.Starts != nil {
 			declared.add(snap, rel, rel.Kind == catalog.Table)
 		}
 	}
 	return declared, indexed
 }
 
-// derive performs the derivations of the relations that the Applier owns, for the append at pos. It reports whether it has read a topic.
+// derive does the work in d for the append at pos: it builds new indexes, removes rejected records, and reads the earlier records of topics.
+// It skips the relations that another Applier writes. It reports whether it has read a topic.
 func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (hasRead bool, _ error) {
 	for _, x := range d.indexes {
 		if a.batch == nil || !a.owns(x.rel.ID) {
@@ -91,7 +96,8 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 			return false, err
 		}
 	}
-	a.fromSQL = false // The records that a topic had before its relation are checked like a producer's.
+	// The records that a topic had before its relation was created are checked like a producer's records, even if SQL wrote them.
+	a.fromSQL = false
 	for _, rel := range d.declared {
 		if rel.Kind == catalog.Stream {
 			a.streams.declared = append(a.streams.declared, rel)
@@ -108,8 +114,8 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 	return hasRead, nil
 }
 
-// appendNewIndexes appends the indexes that a definition adds to a table, unless the same append drops them again. It adopts the entries
-// that sessions have staged, because a session releases them once the append is applied.
+// appendNewIndexes adds to list the indexes that a definition adds to a table, unless the same append drops them again. If a session has
+// already built an index's entries, the write batch adopts them here, because the session discards them once the append is applied.
 func (a *Applier) appendNewIndexes(list []newIndex, d tick.Definition) (_ []newIndex, err error) {
 	last, ok := a.o.Catalog.Current().ByID(d.After.ID)
 	if !ok || d.After.Kind != catalog.Table {
@@ -135,9 +141,11 @@ func hasIndexEntries(rel *catalog.Relation, x *catalog.Index) bool {
 	return slices.ContainsFunc(indexesOf(rel), func(other catalog.Index) bool { return other.ID == x.ID })
 }
 
-// appendDeclared appends a relation that the append e creates, if its topic has earlier records. It counts them in the tick.
+// appendDeclared adds to list the relation that the append e creates, if the relation's topic already had records. It adds the number of those
+// records to t.Records.
 func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created *catalog.Relation, e *log.Entry) ([]*catalog.Relation, error) {
-	if topic := created.Topic.String(); a.loadingTopics[topic] { // All records of the topic take effect with this same append.
+	// The topic was created for this table, so all its records take effect with this append and none is older.
+	if topic := created.Topic.String(); a.loadingTopics[topic] {
 		delete(a.loadingTopics, topic)
 		return list, nil
 	}
@@ -145,7 +153,8 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 	if !ok || !rel.IsTableOrStream() || rel.Replaces != 0 || rel.Events != nil {
 		return list, nil
 	}
-	if a.batch == nil && rel.Kind == catalog.Table { // The heap may have rows of records that the log has lost since.
+	// In a replay the table's changes come from the heap, which may have rows from records that the log has since lost.
+	if a.batch == nil && rel.Kind == catalog.Table {
 		a.touch(rel)
 	}
 	ranges, err := a.findHistoryRanges(rel, e.Position)
@@ -159,7 +168,7 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 	for _, r := range ranges {
 		offsets += max(r.end-r.start, 0)
 	}
-	for _, b := range e.Batches { // The ranges include the append's own records.
+	for _, b := range e.Batches { // The ranges include the records of e itself, which must not count.
 		if i := int(b.Partition.Index); b.Partition.Topic == rel.Topic && i < len(ranges) && ranges[i].has(b.BaseOffset) {
 			offsets -= int64(b.Records)
 		}

@@ -16,9 +16,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// effect is the change of one row: a producer's own change, or one that it causes through a foreign key, as by ON DELETE CASCADE. old is
-// the row before the change. now is the row that references to old must follow afterwards, or nil if the row is deleted. Row normally equals
-// now. A change of the primary key is two effects: the first has now but no Row, and deletes the old key; the second inserts the new key.
+// effect is the change of one row: a producer's own change, or a change that it causes through a foreign key, as by ON DELETE CASCADE.
+//
+// The field old is the row before the change. The field now is the row after it, which ON UPDATE actions follow, or nil if the row is deleted.
+// The embedded Row is what is written under Key, and normally equals now. An update of the primary key is two effects. The first deletes the
+// old key, so it has now but no Row. The second inserts the new key.
 type effect struct {
 	ingest.RecordChange
 	old, now row.Row
@@ -26,24 +28,26 @@ type effect struct {
 	offset, end int64
 }
 
-// effectList holds the effects of one record (consequences.go) in their order. They may change all rows of a table, so they move to disk.
+// effectList holds, in order, a producer's change and the changes that it causes through foreign keys (consequences.go). A cascade may change
+// all rows of a table, so a long list spills to disk.
 type effectList struct {
 	o *tick.Options
-	// first is the record's own change. Most records have no other effect, so records and index exist only from the second on.
+	// first is the producer's own change. Most changes cause no others, so the fields records and index are created only when a second is
+	// added.
 	first effect
 	// records has the encoded effects, which name their relations by an index in relations.
 	records   spill.Log
 	relations []*catalog.Relation
 	// index maps a row or a unique value (see dependencyKey) to a number. The constants below name its key spaces, and say what the number means.
 	index *spill.Index
-	// count is the number of effects, and written is the number of those after the first that have a Row.
+	// count is the number of effects. written counts the effects that write a row instead of deleting one, not including first.
 	count, written int
-	// memory is what each of records and index may hold in memory.
+	// memory is how many bytes each of the fields records and index may hold before it spills to disk.
 	memory int64
 	buffer []byte
 }
 
-// The groups of effectList.index.
+// These are the key spaces of effectList.index. Each comment says what the number stored under a key means.
 const (
 	lastOfRow      = iota // the offset plus one of the last effect on a row
 	uniqueVacated         // 1 for a unique value that a replaced row had, and that no row has after all effects
@@ -51,7 +55,7 @@ const (
 	uniqueClaimed         // 1 for a unique value that claimUnique has seen
 )
 
-// effectReadBytes is how much of the disk is read for one effect, unless it is larger.
+// effectReadBytes is the size of the read with which load fetches one effect from disk. A larger effect needs a larger read.
 const effectReadBytes = 4 << 10
 
 func newEffectList(o *tick.Options, first effect) *effectList {
@@ -65,7 +69,7 @@ func (l *effectList) close() {
 	}
 }
 
-// add appends an effect. It ignores Encoded.
+// add appends an effect to the list. It does not store f.Encoded, because load restores that field from the row.
 func (l *effectList) add(f effect) error {
 	if l.index == nil {
 		space := l.o.RetryingSpill()
@@ -144,7 +148,7 @@ func decodeNullable(rel *catalog.Relation, encoded []byte) (row.Row, error) {
 	return rows.Decode(rel, encoded)
 }
 
-// each calls fn with the effects in order, including those that fn adds, until it fails.
+// each calls fn with the effects in order, including those that fn adds. It stops at the first error.
 func (l *effectList) each(fn func(*effect) error) error {
 	if err := fn(&l.first); err != nil || l.count == 1 {
 		return err
@@ -162,7 +166,7 @@ func (l *effectList) each(fn func(*effect) error) error {
 	return nil
 }
 
-// eachLast is each for the last effect on each row.
+// eachLast calls fn with the last effect on each row, in the order of the list.
 func (l *effectList) eachLast(fn func(*effect) error) error {
 	return l.each(func(f *effect) error {
 		last, err := l.get(lastOfRow, f.Relation.ID, f.Key)
@@ -192,8 +196,8 @@ func (l *effectList) get(group uint32, id delta.RelationID, key []byte) (uint64,
 	return l.index.Get(group, []byte(dependencyKey(id, key)))
 }
 
-// set stores n for a row or a unique value in one key space of index, and moves to disk what has outgrown its memory. A short list never
-// touches the disk, which may be full.
+// set stores n for a row or a unique value in one key space of l.index. It then spills the list and the index to disk if they exceed their
+// memory. A short list never touches the disk, which may be full.
 func (l *effectList) set(group uint32, id delta.RelationID, key []byte, n uint64) error {
 	l.index.Set(group, []byte(dependencyKey(id, key)), n)
 	if l.records.End() <= l.memory {

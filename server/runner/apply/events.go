@@ -11,7 +11,8 @@ import (
 // A keyed stream numbers the events of each key, and an event's number is its revision. Its events go to the column store like those of any
 // stream. This file also stores them in the heap of tables, by key and revision, so that transactions and index scans can read them.
 
-// applyKeyedStreamBatch applies a batch of a keyed stream: to the tick as the rows of a stream, and to the heap as those of a table.
+// applyKeyedStreamBatch applies a record batch of a keyed stream. It adds the events to the tick, as for any stream, and also writes them to
+// the heap, as for a table.
 func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBatch) error {
 	d, err := a.readerOf(rel).Decode(b.Batch, a.placeOfBatch(b))
 	if err != nil {
@@ -46,9 +47,9 @@ func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBa
 // entry with the key's newest revision (Events.Heads) is deleted too.
 func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	table, event := c.Relation, c.Row
-	write := a.batch.SetIndex // For an erased event it is replaced by a function that deletes the same entries.
+	write := a.batch.SetIndex // For an erased event, write is replaced below by a function that deletes the entries.
 	if event != nil {
-		c.OldKnown = true // each revision has a new key, so there is no old row
+		c.OldKnown = true // Each revision has a heap key of its own, so there is no old row to read.
 		err = a.gather(c)
 	} else if err = a.writeRuns(); err == nil {
 		var old []byte
@@ -61,7 +62,8 @@ func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	if err != nil {
 		return err
 	}
-	e := table.Events // Heads has the newest revision of each key, and Arrivals has the events of each tag by Position.
+	// The index Heads has the newest revision of each key. The index Arrivals lists the events of each tag in the order of their Positions.
+	e := table.Events
 	err = write(e.Heads, rows.HeadEntry(table, event), rows.EncodeRevision(event[e.Revision].Int()))
 	for x := range table.IndexesWithEntries() {
 		for _, entry := range rows.Entries(table, x, event, c.Key) {

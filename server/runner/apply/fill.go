@@ -12,8 +12,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file builds a new index from its table's stored rows, when the applier reaches the definition and no session has built the entries
-// ahead of it (staged.go). The index is filled before the row changes of the same append are applied.
+// This file builds a new index from its table's stored rows when the applier reaches the index's definition, unless a session has built the
+// entries in advance (staged.go). The index is built before the row changes of the same append are applied.
 
 // indexProgress is the progress of building a new index.
 type indexProgress struct {
@@ -22,7 +22,7 @@ type indexProgress struct {
 	done            atomic.Int64
 }
 
-// fillIndex gives a new index its entries.
+// fillIndex writes the entries of a new index for all stored rows of its table, unless a session has already written them.
 func (a *Applier) fillIndex(added newIndex) error {
 	rel, x := added.rel, added.index
 	p := &indexProgress{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
@@ -44,16 +44,17 @@ func (a *Applier) fillIndex(added newIndex) error {
 	})
 }
 
-// newUnique is a unique index that is filled from the rows as they were before its append. Those rows may contain duplicates that the same
-// append removes. Removing a duplicate also removes the entry, although another row still has that value, so endFills restores such
-// entries.
+// newUnique is a unique index that the current append creates. It is built from the rows as they were before that append, which may contain
+// duplicates that the same append removes. Duplicates share one index entry, so removing one of them may remove the entry that the remaining
+// row needs. endFills restores such entries.
 type newUnique struct {
 	rel     *catalog.Relation
 	index   *catalog.Index
-	vacated *spill.Tally // the keys of the rows that give up their values, or nil if there are none
+	vacated *spill.Tally // the primary keys of the rows whose indexed value is deleted or changed, or nil if there are none
 }
 
-// noteVacated notes that a row gives up its value in a unique index.
+// noteVacated records that the row with the given primary key loses its value in a unique index. It does nothing unless the current append has
+// created that index.
 func (a *Applier) noteVacated(index delta.RelationID, key []byte) error {
 	i := slices.IndexFunc(a.newUnique, func(u newUnique) bool { return u.index.ID == index })
 	if i < 0 {
@@ -66,7 +67,8 @@ func (a *Applier) noteVacated(index delta.RelationID, key []byte) error {
 	return u.vacated.Add(key, 1)
 }
 
-// endFills completes the new unique indexes of an append, unless it has failed with err.
+// endFills runs at the end of an append, whose error is err. It restores the missing entries of the unique indexes that the append has created
+// (see newUnique). If err is not nil, it only frees the temporary data and returns err.
 func (a *Applier) endFills(err error) error {
 	if err == nil && len(a.newUnique) > 0 {
 		err = a.writeRuns()
@@ -84,11 +86,12 @@ func (a *Applier) endFills(err error) error {
 	return err
 }
 
-// restoreEntries gives an entry to each stored row that keeps its value and has none.
+// restoreEntries adds the missing entries of a new unique index. It scans the stored rows, and skips those whose indexed value the append has
+// deleted or changed (u.vacated).
 func (a *Applier) restoreEntries(u newUnique) error {
 	it := a.batch.StoredRows(u.rel.ID, nil)
 	more := it.Next()
-	// restoreBefore handles the rows below key, and skips the row at key. With a nil key it handles all remaining rows.
+	// restoreBefore restores the entries of the rows before key, and skips the row at key. With a nil key it handles all remaining rows.
 	restoreBefore := func(key []byte, _ int64) (err error) {
 		for ; more && err == nil; more = it.Next() {
 			if key != nil && bytes.Compare(it.Key(), key) > 0 {

@@ -18,7 +18,7 @@ type offsetRange struct{ start, end int64 }
 
 func (r offsetRange) has(offset int64) bool { return r.start <= offset && offset < r.end }
 
-// findHistoryRanges returns, for each partition, the records that a topic had when the append at pos declared a relation over it.
+// findHistoryRanges returns, for each partition, the offsets of the records that the topic of rel had when the append at pos created rel.
 func (a *Applier) findHistoryRanges(rel *catalog.Relation, pos log.Position) ([]offsetRange, error) {
 	topic, _ := a.o.Log.TopicByID(rel.Topic)
 	ranges := make([]offsetRange, topic.Partitions)
@@ -30,7 +30,7 @@ func (a *Applier) findHistoryRanges(rel *catalog.Relation, pos log.Position) ([]
 		}
 		ranges[i].start = b.Start
 		if i < len(rel.Starts) {
-			ranges[i].start = rel.Starts[i] // the partition's start may have moved since
+			ranges[i].start = rel.Starts[i] // Retention may have moved b.Start since the relation was created.
 		}
 		if ranges[i].end, err = a.o.Log.EndAt(partition, pos); err != nil {
 			return nil, err
@@ -39,10 +39,10 @@ func (a *Applier) findHistoryRanges(rel *catalog.Relation, pos log.Position) ([]
 	return ranges, nil
 }
 
-// applyHistory applies the records that a topic already had when the append at pos declared a relation over it. The relation gets the same rows
-// as if it had existed since the oldest remaining record.
+// applyHistory applies the records that the topic of rel already had when the append at pos created rel. The relation gets the same rows as if
+// it had existed since the oldest remaining record.
 func (a *Applier) applyHistory(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
-	if a.batch == nil && rel.Kind == catalog.Table { // A replay takes the rows from the heap.
+	if a.batch == nil && rel.Kind == catalog.Table { // In a replay the heap has the table's rows already.
 		return nil
 	}
 	err := a.mergeHistory(ctx, rel, pos)
@@ -74,7 +74,7 @@ func (a *Applier) mergeHistory(ctx context.Context, rel *catalog.Relation, pos l
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		// The log's order decides between partitions.
+		// The next batch is the one with the earliest Position among all partitions.
 		var first *historyReader
 		for _, p := range parts {
 			if p.current != nil && (first == nil || p.at.Less(first.at)) {
@@ -115,15 +115,16 @@ type historyReader struct {
 	until     log.Position
 	start     int64 // the partition's start offset, below which records are ignored
 	reader    *record.Reader
-	committed *record.TxnReader // of the transaction whose commit marker was read last, until its end
+	committed *record.TxnReader // reads the transaction whose commit marker was read last; nil once it is exhausted
 
 	current *log.PartitionBatch // nil at the end
 	at      log.Position
-	effect  log.Effect // describes the last batch that may have had erased records
+	effect  log.Effect // caches whether SQL wrote the append that currentWithout has last looked up
 }
 
-// currentWithout returns the current batch without its erased records, as the log will have it once it has removed their bytes. The log may still
-// have them, because each member removes them at its own time, and a backup has the records from before the erasure.
+// currentWithout returns the current batch without the records of erased keys, so that the result is the same whether or not the log has
+// physically removed them. The log may still have them, because each cluster member removes them at its own time, and because a backup has the
+// records from before the erasure.
 func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
 	left := *p.current
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {
@@ -131,7 +132,7 @@ func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.Erase
 	}
 	if p.effect.Position != p.at { // Read the batch's append, to learn whether SQL or a producer wrote it.
 		p.effect = log.Effect{Partition: p.partition, Position: p.at}
-		for epoch := p.at.Epoch; epoch > 0; epoch-- { // the previous append may be in an epoch from before a restore
+		for epoch := p.at.Epoch; epoch > 0; epoch-- { // The previous append may be in an earlier epoch, from before a restore.
 			entries, err := p.log.ReadFrom(ctx, log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
 			if err == nil {
 				p.effect.BySQL = entries[0].Txn != 0
@@ -148,8 +149,8 @@ func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.Erase
 	return left, err
 }
 
-// advance moves current to the next batch that has taken effect before the Position until. The batches of a Kafka transaction come at its
-// commit marker.
+// advance sets p.current to the next batch that took effect before the Position p.until, or to nil at the end. It returns the batches of a
+// Kafka transaction when it reaches the transaction's commit marker.
 func (p *historyReader) advance(ctx context.Context) error {
 	p.current = nil
 	for {
@@ -170,12 +171,14 @@ func (p *historyReader) advance(ctx context.Context) error {
 		}
 		var err error
 		if p.at, err = p.reader.Position(); errors.Is(err, log.ErrOffsetOutOfRange) {
-			continue // removed from the log meanwhile
+			continue // The batch has been removed from the log since it was read.
 		} else if err != nil {
 			return err
 		}
 		if !p.at.Less(p.until) {
-			continue // applied later with its own append; over a Kafka cluster, older batches may follow
+			// This batch is applied later, with its own append. The loop continues, because in an external Kafka cluster a later offset may
+			// have an earlier Position.
+			continue
 		}
 		if !b.Control() {
 			cut, err := p.reader.Cut()

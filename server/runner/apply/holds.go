@@ -10,8 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Watermarks need two facts besides the rows of a stream: whether an append ends a period in which the server was stopped or waiting, and
-// which Kafka transactions are open. Each fact is derived from one append alone.
+// An idle partition does not hold back its stream's watermark. A partition must therefore not count as idle merely because the server was
+// stopped or waiting, or because its records are in an open Kafka transaction. This file finds the appends that end such an outage, and those
+// that write to, commit or abort such a transaction. Each fact is derived from one append alone.
 
 // endsWait reports whether an append ends a period in which the server was stopped or waiting: see ivm.Moment.EndsOutage.
 func (a *Applier) endsWait(e *log.Entry) bool { return a.ordersOf(e).Waited }
@@ -25,7 +26,7 @@ func (a *Applier) findPreviousTime() time.Time {
 	return a.lastTime
 }
 
-// loadForks returns the restores in the log's history.
+// loadForks returns the points in the log's history at which the database was restored from a backup.
 func (a *Applier) loadForks() []log.Fork {
 	if a.forks == nil {
 		a.forks = append([]log.Fork{}, a.o.Log.History().Forks...) // not nil, so that a log without forks is asked only once
@@ -33,8 +34,8 @@ func (a *Applier) loadForks() []log.Fork {
 	return a.forks
 }
 
-// appendAbandoned appends, if e is the first append after a restore, an event that ends all open Kafka transactions. The log has no markers
-// for them.
+// appendAbandoned adds to parts, for each stream with a watermark, an entry which says that all open Kafka transactions have ended. It does so
+// only if e is the first append after a restore from a backup, because the log has no commit or abort markers for those transactions.
 func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
 	if !slices.ContainsFunc(a.loadForks(), func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
 		return parts
@@ -47,7 +48,8 @@ func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append
 	return parts
 }
 
-// appendTxnEvents appends what an append does to the Kafka transactions in streams with a watermark.
+// appendTxnEvents adds to parts an entry for each transactional batch of e in a stream with a watermark. The entry says whether a Kafka
+// transaction writes to the partition, commits or aborts.
 func appendTxnEvents(parts []ivm.Append, snap *catalog.Snapshot, e *log.Entry) []ivm.Append {
 	if len(e.Effective()) == len(e.Batches) { // No batch belongs to a transaction.
 		return parts

@@ -10,35 +10,39 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// The size of a tick's changes is known only once they are decoded and their old rows are read, so the applier measures what it gathers:
+// This file decides whether the changes of a tick fit in memory, and whether they take so long that a background job must apply them. Their
+// size is known only once they are decoded and their old rows are read, so the applier measures them as it goes:
 //
-//   - The changes of tables are dropped once they are too large, and the tick's readers get them from the heap's undo records.
-//   - The rows of streams are dropped likewise, and the readers decode them from the log again (reread.go).
+//   - Once the changes of tables are too large, the tick stops holding them. Its readers get them from the heap's undo records.
+//   - Once the rows of streams are too large, the tick stops holding them too. Its readers decode them from the log again (reread.go).
 //
 // So the applier writes no temporary files for these changes, and never waits for the tick's readers.
 //
-// Streams are measured only in an unbounded append, whose records are elsewhere in the log: the commit of a transaction that was written in
-// pieces, or the declaration of a relation over an existing topic. Such an append is alone in its tick.
+// The rows of streams are measured only in an "unbounded" append, which makes any number of earlier records take effect. That is the commit of
+// a transaction that was written in several appends, or the creation of a relation over an existing topic. Such an append is alone in its
+// tick.
 
 // tickSize is what the applier knows about the size of a tick.
 type tickSize struct {
 	// isUnbounded says that the tick is one append, which may bring any number of rows.
 	isUnbounded bool
-	// isLarge says that the changes of tables do not fit in memory. The tick's readers get those of the touched relations from the heap.
+	// isLarge says that the changes of tables do not fit in memory. The tick's readers then get them from the heap's undo records.
 	isLarge bool
-	// isSlow says that the tick is one append, which takes too long for other relations to wait: see background.go.
+	// isSlow says that the tick is one append, which takes so long to apply that other relations should not wait for it (background.go).
 	isSlow bool
-	// editBytes is the size of the edits so far.
+	// editBytes is the size of the table changes that the tick has gathered so far.
 	editBytes int64
 }
 
-// isLargeAppend reports whether the tick is one unbounded append that has turned out to be large.
+// isLargeAppend reports whether the tick is a single append of any size, whose changes of tables have turned out not to fit in memory.
 func (s tickSize) isLargeAppend() bool { return s.isUnbounded && s.isLarge }
 
-// smallTransaction is the number of records up to which a Kafka transaction shares its tick, because a tick costs more than they do.
+// smallTransaction is the most records that a Kafka transaction may have and still share a tick with other appends. For so few records, a
+// separate tick would cost more than applying them.
 const smallTransaction = 32
 
-// isUnbounded reports whether an append may bring far more than its own records.
+// isUnbounded reports whether an append may add far more rows than it has records. That is so if it commits a transaction whose many records
+// are in earlier appends, or if it changes the catalog, which may create a relation over an existing topic.
 func isUnbounded(e *log.Entry) bool {
 	records := int64(0)
 	for _, r := range e.Commits {
@@ -52,11 +56,12 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 	return countRecords(e) > a.o.LargeTick
 }
 
-// A row that goes to the heap takes about as long to apply as heapCost rows of a stream without a key.
+// heapCost is the cost of applying a row that is written to the heap, relative to a row of a stream without a key.
 const heapCost = 8
 
-// isSlow reports whether an append takes too long for other relations to wait. Produced records are slow only if they are large: SQL writers
-// wait for a table that is behind, whereas producers could keep it behind for ever.
+// isSlow reports whether an append takes so long to apply that a background job should do it. A producer's append is slow only if it has more
+// than Options.LargeTick records. The thresholds for SQL are lower, because SQL writers wait for a table's background jobs, whereas producers
+// could add jobs so fast that the table never catches up.
 func (a *Applier) isSlow(e *log.Entry) bool {
 	if isLarge := a.isLarge(e); isLarge || e.Txn == 0 {
 		return isLarge
@@ -85,8 +90,8 @@ func (a *Applier) beginMeasuring(entries []log.Entry) {
 	a.streams = streamParts{}
 }
 
-// maxEditBytes is the size up to which a tick holds its edits. A slow tick holds little more than one piece of a scan
-// (tick.MaxPieceBytes), because copying a huge column cannot be preempted, and so makes all goroutines wait for the garbage collector.
+// maxEditBytes returns how many bytes of table changes the tick may hold in memory. The limit for a slow append is at most twice
+// tick.MaxPieceBytes. Copying a huge column cannot be preempted, so it would make all goroutines wait for the garbage collector.
 func (a *Applier) maxEditBytes() int64 {
 	most := max(a.o.TickBytes(), tick.Overhead)
 	if a.size.isSlow {
@@ -95,7 +100,8 @@ func (a *Applier) maxEditBytes() int64 {
 	return most
 }
 
-// keepEdits adds edits of a table to the tick, or notes that its readers must get them from the heap. It may keep the slice.
+// keepEdits adds row changes of a table to the tick. If the tick is too large for memory, it only records that the table's changes must be
+// read from the heap's undo records. It may keep the slice.
 func (a *Applier) keepEdits(rel *catalog.Relation, edits []heap.Edit) {
 	if a.size.isLarge {
 		a.touched[rel.ID] = rel
@@ -125,11 +131,12 @@ func (a *Applier) dropEdits() {
 	clear(a.edits)
 }
 
-// errLarge ends the reading of a replayed tick's changes.
+// errLarge stops readReplayed when the changes that it reads exceed the tick's memory.
 var errLarge = errors.New("the changes do not fit in memory")
 
-// readReplayed takes the changes of the tables of a replayed tick from the heap's undo records, unless they turn out to be too large. It
-// includes the keys whose changes cancel out, because a crash may have left one of their other versions in the column store.
+// readReplayed reads the table changes of a replayed tick from the heap's undo records, and adds them to the tick. It stops if they do not fit
+// in memory. It includes the keys whose changes cancel out, because a crash may have left an intermediate version of such a row in the column
+// store.
 func (a *Applier) readReplayed(t *tick.Tick) error {
 	for _, rel := range a.touched {
 		err := a.o.Tables.Writes(rel.ID, t.From, t.To, func(d heap.Difference) error {

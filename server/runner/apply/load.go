@@ -10,10 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// SQL has its rows in typed form when it commits, and attaches them to its append (log.Entry.Attachment), which saves the applier from
-// decoding the records again. This file applies the three forms of attachment: a large transaction's write buffer (loadWriteBuffer), a list of row
-// changes (applyAttachedRows), and a stream's columns from COPY (applyAttachedColumns). Attachments exist only in memory, so a replay and a follower
-// decode the records instead. An Applier skips the relations that it does not own, which are those that another Applier writes
+// SQL has its rows in decoded form when it commits, and attaches them to its append (log.Entry.Attachment), which saves the applier from
+// decoding the records again. This file applies the three forms of attachment: a large transaction's write buffer (loadWriteBuffer), a list of
+// row changes (applyAttachedRows), and a stream's columns from COPY (applyAttachedColumns). Attachments exist only in memory, so a replay and
+// a follower decode the records instead. The main Applier and the Appliers of background jobs each skip the relations that another one writes
 // (background.go).
 
 // applyAttachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. It
@@ -37,11 +37,14 @@ func (a *Applier) loadWriteBuffer(tx *txn.Committed) (err error) {
 	for _, id := range tx.Relations() {
 		switch rel, ok := snap.ByID(id); {
 		case !ok, !rel.Keyed(), !a.owns(id):
-		case a.size.isLargeAppend() && a.touched[id] == nil: // otherwise the batch already has rows from the topic's earlier records
+		// A large append writes sorted files directly. It cannot if the write batch already has rows of the table, which come from the earlier
+		// records of its topic.
+		case a.size.isLargeAppend() && a.touched[id] == nil:
 			err = a.loadSorted(tx, rel)
 		default:
 			err = tx.Each(id, func(key, encoded []byte) error {
-				// Both slices lie in a block with the old rows, which gather would keep in memory without counting them.
+				// The key and the row are copied, because they are slices of a block that also holds the old rows. gather would keep that
+				// whole block in memory without counting it.
 				return a.gather(&ingest.RecordChange{Relation: rel, Key: slices.Clone(key), Encoded: slices.Clone(encoded)})
 			})
 		}
@@ -52,7 +55,8 @@ func (a *Applier) loadWriteBuffer(tx *txn.Committed) (err error) {
 	return nil
 }
 
-// loadSorted writes a table's rows straight into sorted files. They are decoded only for its indexes.
+// loadSorted writes a transaction's rows of one table directly into sorted files of the heap. It decodes the rows only if the table has
+// indexes.
 func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	a.touched[rel.ID] = rel
 	indexes := indexesOf(rel)
@@ -67,7 +71,8 @@ func (a *Applier) loadSorted(tx *txn.Committed, rel *catalog.Relation) error {
 	})
 }
 
-// applyAttachedRows applies the changes that SQL attached to its append, table by table as they come.
+// applyAttachedRows applies the decoded row changes that SQL has attached to its append. It handles consecutive changes of one table together,
+// and skips streams and the tables that another Applier writes.
 func (a *Applier) applyAttachedRows(cs []ingest.RecordChange) error {
 	for len(cs) > 0 {
 		n := 1
@@ -78,7 +83,8 @@ func (a *Applier) applyAttachedRows(cs []ingest.RecordChange) error {
 			cs = cs[n:]
 			continue
 		}
-		// A comment or a privilege may have changed since the rows were written. A tick has one definition of each relation.
+		// A COMMENT or a GRANT may have changed the table's definition since the transaction wrote these rows. The rows get the current
+		// definition, because a tick must use one definition of each relation.
 		if now, ok := a.o.Catalog.Current().ByID(cs[0].Relation.ID); ok && cs[0].Relation.Version < now.Version {
 			for i := range cs[:n] {
 				cs[i].Relation = now
@@ -92,10 +98,12 @@ func (a *Applier) applyAttachedRows(cs []ingest.RecordChange) error {
 	return nil
 }
 
-// applyAttachedColumns applies the rows of a stream that COPY has attached as columns. It leaves them to be decoded if they are spread over
-// partitions, or if a comment, a privilege or an enum has changed meanwhile. d may be nil.
+// applyAttachedColumns applies the rows of a stream that COPY has attached to its append as Arrow columns, and reports whether it has. It
+// returns false if the rows are spread over several partitions, or if a comment, a privilege or an enum has changed the stream's definition
+// meanwhile. The caller must then decode the records. d may be nil.
 func (a *Applier) applyAttachedColumns(e *log.Entry, d *ingest.Decoded) (done bool, err error) {
-	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 || a.background == nil { // The background takes no rows of streams.
+	// a.background is nil in the Applier of a background job, which gathers no rows of streams.
+	if d == nil || len(d.Columns) == 0 || len(e.Batches) != 1 || a.background == nil {
 		return false, nil
 	}
 	if now, _ := a.o.Catalog.Current().ByID(d.Stream.ID); now != d.Stream {

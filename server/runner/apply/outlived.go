@@ -12,9 +12,11 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// These constants limit the rejected records of a stream that one order to expire them (tick.Orders.Rejected, an event in the log) removes,
-// because a tick holds them in memory. The node that writes the log repeats its order for the rest. Both numbers decide what a replay
-// stores, so they must never change.
+// The records that a stream has rejected are stored in a table. This file removes them from there when the node that writes the log appends an
+// order to expire them (tick.Orders.Rejected).
+
+// These constants limit how many rejected records of a stream one order removes, because the tick holds the removed records in memory. The
+// node that writes the log repeats its order for the rest. Both numbers decide which records a replay keeps, so they must never change.
 const (
 	maxExpiredRecords = 20_000
 	maxExpiredBytes   = 8 << 20
@@ -46,18 +48,18 @@ func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) e
 	return nil
 }
 
-// Expiring collects the rejected records of a stream that one expiration removes.
+// Expiring collects the keys of the rejected records of a stream that one expiration removes, up to maxExpiredRecords and maxExpiredBytes.
 type Expiring struct {
 	Keys  [][]byte
 	bytes int
 }
 
-// IsFull reports whether the expiration removes no further record.
+// IsFull reports whether x has reached the limit on the records or bytes that one expiration may remove.
 func (x *Expiring) IsFull() bool {
 	return len(x.Keys) >= maxExpiredRecords || x.bytes >= maxExpiredBytes
 }
 
-// Add adds the records of a partition below an offset.
+// Add collects the keys of the rejected records of one partition whose offsets are below end, until x is full.
 func (x *Expiring) Add(from heap.Reader, rejected *catalog.Relation, partition int32, end int64) error {
 	it := from.Scan(rejected.ID, rejectedKey(rejected, partition, 0), rejectedKey(rejected, partition, end), false)
 	for !x.IsFull() && it.Next() {

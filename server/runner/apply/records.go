@@ -13,13 +13,14 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file applies one append: first its definitions, then its records, each by the kind of its relation. Records that SQL wrote are
-// applied unchecked. Those of Kafka producers and the like, called produced, are checked first. A record that fails is a fault, and is
-// stored in the relation's table of rejected records. When a.batch is nil, the tick is a replay of appends that the heap already has, so
-// the changed tables are only noted (touch).
+// This file applies one append: first its catalog records, and then the records of its tables and streams. Records that SQL wrote are applied
+// unchecked. Records of Kafka producers and the like, called produced records, are checked first. A record that fails is a fault, and is
+// stored in the relation's table of rejected records. When a.batch is nil, the tick is a replay of appends that the heap already has, so the
+// changed tables are only listed in a.touched.
 
-// beginTick begins a tick by applying the catalog records of its first append, which may create what its other batches fill, and
-// decides which relations are left to the background. An append that has catalog records is alone in its tick.
+// beginTick applies the catalog records of a tick's first append. They come first, because they may create the relations that the append's
+// other batches write. It then decides which relations a background job will write, and does the work on existing data that the new
+// definitions require. An append that has catalog records is alone in its tick.
 func (a *Applier) beginTick(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
 	e := &entries[0]
 	if err := a.splitHeap(e.Position); err != nil {
@@ -70,7 +71,8 @@ func (a *Applier) applyAppend(ctx context.Context, t *tick.Tick, entries []log.E
 	return a.deferStreams(t, e)
 }
 
-// applyRecords applies the records of an append to the relations that the Applier owns.
+// applyRecords applies the records of an append to their tables and streams. It does not write the relations that are left to another Applier
+// (see owns).
 func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	a.at, a.fromSQL = e.Position, e.Txn != 0
 	if orders := a.ordersOf(e); orders.ExpiresFailures() {
@@ -116,17 +118,22 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	return a.resolveBlocked()
 }
 
-// readEffects visits the batches of wanted topics that take effect with an append, which include those of the transactions that it commits.
+// readEffects calls visit with each record batch that takes effect with the append e, if wanted returns true for its topic. That includes the
+// earlier batches of the transactions that e commits.
 func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log.TopicID) bool, visit func(log.PartitionBatch) error) error {
 	return record.EffectsNotingGaps(ctx, a.o.Log, e, wanted, visit, func(topic log.TopicID) {
-		if a.replayEnd.Less(e.Position) { // In a replay the stores may have the records already.
+		// Missing records are not reported during a replay, because the stores may have their rows already.
+		if a.replayEnd.Less(e.Position) {
 			a.o.Log.ReportSkipped(e, topic)
 		}
 	})
 }
 
-// beginStream reports whether this Applier must decode the records of a stream that take effect with an append. It leaves the rows of a
-// slow transaction to the tick's readers, and what the heap needs of them to the background.
+// beginStream reports whether this Applier must decode the records that the append e adds to a stream.
+//
+// The rows of a slow SQL commit or of a large transaction are not kept in the tick: the tick's readers decode them from the log (reread.go).
+// Those records then need decoding only for what the heap stores, which is the rejected records and the events of a keyed stream. The Applier
+// that writes the stream's heap rows does that, usually in a background job.
 func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool) {
 	mayReject := !a.fromSQL
 	if runsInBackground := a.background == nil; runsInBackground {
@@ -139,14 +146,16 @@ func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool
 		return true
 	}
 	a.streams.areDropped = true
-	if mayReject { // The tick may have become large only after chooseBehind.
+	// chooseBehind may not have left the rejected records to the background, because the tick can turn out to be large after that call.
+	if mayReject {
 		a.deferRejected(rel)
 	}
 	return rel.Events != nil && a.owns(rel.ID)
 }
 
-// skipReplayedTransaction handles a large SQL transaction in a replay, when the heap has its rows already. It only notes the changed
-// tables, which saves reading the many records. It reports whether the transaction has changed nothing but tables.
+// skipReplayedTransaction handles the commit of a large SQL transaction in a replay, when the heap has its rows already. It only lists the
+// changed tables in a.touched, which saves reading the many records. It returns true if the transaction has changed nothing but tables, so
+// that the caller can skip the append.
 func (a *Applier) skipReplayedTransaction(snap *catalog.Snapshot, e *log.Entry) bool {
 	if a.batch != nil || !a.fromSQL || len(e.Commits) == 0 {
 		return false
@@ -193,7 +202,8 @@ func (a *Applier) placeOfBatch(b log.PartitionBatch) ingest.Place {
 	return ingest.Place{Topic: b.Partition.Topic, Partition: b.Partition.Index, Position: a.at}
 }
 
-// touch notes, in a replay, that the heap may have changes of a table and of its rejected records for this tick.
+// touch lists a table and its rejected records in a.touched during a replay, so that their changes in this tick are read from the heap's undo
+// records.
 func (a *Applier) touch(rel *catalog.Relation) {
 	a.touched[rel.ID] = rel
 	if rejected, ok := a.o.Catalog.Current().RejectedOf(rel.ID); ok {
@@ -201,7 +211,7 @@ func (a *Applier) touch(rel *catalog.Relation) {
 	}
 }
 
-// applyTableBatch applies a batch of a table's topic. d is its decoded form, or nil.
+// applyTableBatch applies a record batch of a table's topic. d is the batch's decoded form, or nil if it has not been decoded yet.
 func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d *ingest.Decoded) (err error) {
 	if a.batch == nil {
 		a.touch(rel)
@@ -212,7 +222,7 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 			return err
 		}
 	} else {
-		for i := range d.Faults { // the batch was decoded before it had its offsets
+		for i := range d.Faults { // The batch was decoded before the log assigned its offsets.
 			d.Faults[i].Offset = b.BaseOffset + int64(d.Faults[i].Index)
 		}
 	}
@@ -226,8 +236,9 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 	return a.applyRowChanges(d.Changes, b)
 }
 
-// applyRowChanges applies row changes. b is the batch that they come from, which is needed to reject a record that violates a constraint. It is empty
-// for the rows that SQL attached, which were validated before they were appended.
+// applyRowChanges applies row changes to a table, and checks those of producers against the constraints. b is the record batch that they come
+// from, which is needed to store a rejected record. b is empty for the rows that SQL has attached to its append, because SQL has validated
+// them.
 func (a *Applier) applyRowChanges(cs []ingest.RecordChange, b log.PartitionBatch) (err error) {
 	produced := b.Batch != nil && !a.fromSQL
 	var passes []bool
@@ -258,8 +269,8 @@ func (a *Applier) applyRowChanges(cs []ingest.RecordChange, b log.PartitionBatch
 	return nil
 }
 
-// applyChange applies the change of a row. If isUnchecked is set and the change violates a constraint, it adds the change to the waitList
-// instead, and returns the violation.
+// applyChange applies the change of a row. isUnchecked says that the change has yet to be checked against the constraints. If it violates one,
+// applyChange adds it to a.waiting for another try at the end of the append, and returns the violation.
 func (a *Applier) applyChange(c *ingest.RecordChange, isUnchecked bool) (*violation, error) {
 	if a.waiting != nil {
 		if err := a.waiting.supersede(c); err != nil {
@@ -280,7 +291,7 @@ func (a *Applier) applyChange(c *ingest.RecordChange, isUnchecked bool) (*violat
 	return o, nil
 }
 
-// updateIndex updates one index for a change. set writes a new entry.
+// updateIndex updates the entries of the index x for the change c, whose old row is before. It writes each new entry with the function set.
 func (a *Applier) updateIndex(x *catalog.Index, c *ingest.RecordChange, before row.Row, set func(index delta.RelationID, entry, key []byte) error) error {
 	removed, added := rows.ChangedEntries(c.Relation, x, before, c.Row, c.Key)
 	for _, entry := range removed {
@@ -293,7 +304,7 @@ func (a *Applier) updateIndex(x *catalog.Index, c *ingest.RecordChange, before r
 	}
 	for _, entry := range added {
 		if x.Unique {
-			a.unblock(x.ID, entry) // a waiting change may reference this value
+			a.unblock(x.ID, entry) // A change that a foreign key has blocked may reference this value.
 		}
 		if err := a.countReference(x, entry, c.Key, 1); err != nil {
 			return err
@@ -321,7 +332,7 @@ func (a *Applier) removeIndexEntry(x *catalog.Index, entry, key []byte) error {
 	return a.batch.DeleteIndex(x.ID, entry)
 }
 
-// reject stores the records that could not enter rel, each with its reason, in the relation of rel's rejected records.
+// reject stores the records that rel has rejected, each with its reason, in rel's table of rejected records.
 func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partition int32, faults []ingest.Fault) error {
 	if len(faults) == 0 {
 		return nil
@@ -336,7 +347,8 @@ func (a *Applier) reject(snap *catalog.Snapshot, rel *catalog.Relation, partitio
 	}
 	for _, f := range faults {
 		at := ingest.RecordTime(f.Timestamp)
-		if rel.Mapping < catalog.WatermarkSemantics { // Earlier releases let the timestamp overflow.
+		// The release that defined this relation let the timestamp overflow, and a replay must store the same row.
+		if rel.Mapping < catalog.WatermarkSemantics {
 			at = row.NewTimestamp(f.Timestamp * 1000)
 		}
 		r := row.Row{row.NewText(f.Reason), ingest.Readable(f.Key), ingest.Readable(f.Value), row.NewInt(int64(partition)), row.NewInt(f.Offset), at}

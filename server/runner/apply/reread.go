@@ -12,21 +12,23 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The rows that one append brings to streams may not fit in memory (large.go). The applier then decodes the records only to find those that
-// it must reject, in the background if it can (background.go), and not at all if SQL has written them. The tick gets a function,
-// tick.Parts, which decodes them with an Applier of its own and passes the rows on in parts.
+// The rows that one append adds to streams may not fit in memory (large.go). The applier then keeps none of them. It decodes a producer's
+// records only to find those that it must reject, in the background if it can (background.go), and skips the records of SQL. Instead of the
+// rows, the tick gets the function Tick.Parts, which decodes the records with an Applier of its own and yields the rows a part at a time.
 
-// streamParts is the state of an append whose rows of streams may not fit in memory.
+// streamParts tracks whether the rows that the current append adds to streams are kept in the tick, dropped, or yielded in parts. They are
+// kept if areDropped is false and yield is nil.
 type streamParts struct {
 	// areDropped says that the rows do not fit, and that the tick's readers will decode them again.
 	areDropped bool
-	// yield takes the parts in the Applier that decodes them again, and is nil in any other.
+	// yield receives each part of the rows. It is set only in the Applier that Tick.Parts creates to decode the records again.
 	yield func(stream delta.RelationID, deltas changes.Deltas) error
-	// declared are the streams whose past the append has read.
+	// declared are the streams that the append creates over topics which already have records.
 	declared []*catalog.Relation
 }
 
-// limitStreams bounds the rows that streams have gathered in the current append. It is called before a batch is decoded.
+// limitStreams bounds the memory of the stream rows that the current append has gathered, by dropping them or yielding them as a part. It is
+// called before each record batch is decoded.
 func (a *Applier) limitStreams() error {
 	if !a.size.isUnbounded {
 		return nil
@@ -49,7 +51,8 @@ func (a *Applier) limitStreams() error {
 	return a.emitParts()
 }
 
-// emitParts removes the rows that each stream has gathered, and yields them unless they are dropped.
+// emitParts empties the rows that each stream has gathered. It discards them if a.streams.areDropped is set, and otherwise passes them to
+// a.streams.yield.
 func (a *Applier) emitParts() error {
 	for _, c := range a.streamsInAppend {
 		if c.Len() == 0 {
@@ -100,8 +103,8 @@ func (a *Applier) deferStreams(t *tick.Tick, e *log.Entry) error {
 	return a.emitParts()
 }
 
-// reread decodes the past of the streams that an append has declared, and then the records of streams that take effect with it. It writes
-// nothing, because the Applier has no batch.
+// reread is the body of Tick.Parts. It decodes the earlier records of the streams in declared, which the append e creates over existing
+// topics. It then decodes the stream records that take effect with e. It writes nothing to the heap, because this Applier has no write batch.
 func (a *Applier) reread(ctx context.Context, snap *catalog.Snapshot, declared []*catalog.Relation, e *log.Entry) error {
 	for _, rel := range declared {
 		if err := a.applyHistory(ctx, rel, e.Position); err != nil {

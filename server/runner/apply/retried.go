@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A record that cannot enter its table or stream is stored in a companion relation of rejected records. This file removes it from there
-// when a client has produced it again (retried), when SQL has committed its row again (repaired), or when its key is erased.
+// A record that its table or stream rejects is stored in a companion table of rejected records. This file removes it from there when a client
+// has produced it again (retried), when SQL has committed its row again (repaired), or when its key is erased.
 
 // removeRetried removes the rejected records that have been retried: a copy of each has arrived, with a header that names the original. Any
 // client can write that header, so the copy's key and value must also equal the original's.
@@ -37,7 +37,7 @@ func (a *Applier) removeRetried(rel *catalog.Relation, copies []ingest.Retried) 
 			continue
 		}
 		r, err := rows.Decode(rejected, encoded)
-		const keyColumn, valueColumn = 1, 2 // in catalog.RejectedColumns
+		const keyColumn, valueColumn = 1, 2 // These are indexes in catalog.RejectedColumns.
 		if err == nil && r[keyColumn] == ingest.Readable(c.Key) && r[valueColumn] == ingest.Readable(c.Value) {
 			err = a.writeRow(&ingest.RecordChange{Relation: rejected, Key: key})
 		}
@@ -48,7 +48,8 @@ func (a *Applier) removeRetried(rel *catalog.Relation, copies []ingest.Retried) 
 	return nil
 }
 
-// noteErasures passes the erasures among an append's definitions on to the tick.
+// noteErasures sets t.Erasures to the catalog records that erase the data of a key. It sets t.OnlyErases if every other record defines a
+// materialized view.
 func noteErasures(t *tick.Tick, records []*catalog.Record) {
 	t.OnlyErases = !slices.ContainsFunc(records, func(r *catalog.Record) bool {
 		return r.Erasure == nil && (r.Relation == nil || r.Relation.Kind != catalog.MaterializedView)
@@ -60,13 +61,14 @@ func noteErasures(t *tick.Tick, records []*catalog.Record) {
 	}
 }
 
-// rejectedRecords names rejected records that were repaired or erased.
+// rejectedRecords identifies, by their offsets, the records to remove from a table of rejected records, because SQL has committed their rows
+// again or their key was erased.
 type rejectedRecords struct {
 	rejected *catalog.Relation
 	records  catalog.OffsetRanges
 }
 
-// findRemovals returns the rejected records that the definitions of a tick remove.
+// findRemovals returns the rejected records that the catalog records of a tick mark as repaired or erased.
 func (a *Applier) findRemovals(t *tick.Tick) (list []rejectedRecords) {
 	snap := a.o.Catalog.Current()
 	for _, d := range t.Changed {
@@ -85,7 +87,7 @@ func (a *Applier) findRemovals(t *tick.Tick) (list []rejectedRecords) {
 	return list
 }
 
-// removeRejected removes rejected records that were repaired or erased.
+// removeRejected deletes the records with the given offsets from a table of rejected records. In a replay it only lists the table as changed.
 func (a *Applier) removeRejected(rejected *catalog.Relation, records catalog.OffsetRanges) error {
 	if a.batch == nil {
 		a.touched[rejected.ID] = rejected

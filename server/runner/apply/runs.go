@@ -9,18 +9,22 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// tableRun holds changes of a table that are not in the batch yet. Changes that no constraint can reject wait in it until the end of the
-// tick, or until a constraint check reads the batch. They are then sorted by key, which makes both reading their old rows and writing them
+// This file writes row changes to the heap's write batch, updates the indexes, and adds the changes to the tick. Most changes are buffered by
+// gather, and writeRuns writes them in key order. writeRow writes a single change at once, so that the next constraint check sees it.
+
+// tableRun buffers changes of a table that are not in the write batch yet. Changes that no constraint can reject stay in it until the end of
+// the tick, or until a constraint check reads the batch. They are then sorted by key, which makes both reading their old rows and writing them
 // much cheaper.
 type tableRun struct {
 	heap.Run
 	rel *catalog.Relation
 }
 
-// editOverhead is about what a gathered change takes beside its key and rows. It bounds a run of deletes, which have no row.
+// editOverhead estimates the bytes that a buffered change takes in addition to its key and rows. Counting it bounds the memory of many
+// deletes, which have no row.
 const editOverhead = 128
 
-// gather adds a change to those of its table that writeRuns will sort and write together.
+// gather buffers a change, so that writeRuns can sort and write it together with the other changes of its table.
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
 	isRedefined := r != nil && r.rel.Version != c.Relation.Version
@@ -42,16 +46,17 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	return nil
 }
 
-// mayReject reports whether a constraint between rows could reject a producer's change, or make it change other rows.
+// mayReject reports whether a UNIQUE or FOREIGN KEY constraint could reject a producer's change, or make it cascade to other rows.
 func (a *Applier) mayReject(c *ingest.RecordChange) bool {
 	return c.Relation.Constrained() || c.Row == nil && a.o.Catalog.Current().IsReferredTo(c.Relation.ID)
 }
 
-// writeRuns writes all gathered changes to the batch.
+// writeRuns writes all changes that gather has buffered to the write batch, in key order for each table.
 func (a *Applier) writeRuns() error {
 	for id, r := range a.runs {
 		err := a.batch.Write(id, &r.Run, int(a.maxEditBytes()), func(edits []heap.Edit) error {
-			if r.rel.Events != nil { // storeEvent has done the rest
+			// For a keyed stream, storeEvent writes the index entries, and the tick gets the events as rows of a stream.
+			if r.rel.Events != nil {
 				return nil
 			}
 			return a.noteWritten(r.rel, edits)
@@ -65,7 +70,8 @@ func (a *Applier) writeRuns() error {
 	return nil
 }
 
-// writeRow writes one change to the batch at once. Its relation must have no gathered changes that are still unwritten.
+// writeRow writes one change to the write batch at once. Its relation must have no changes buffered in a.runs, which would be written later
+// and so out of order.
 func (a *Applier) writeRow(c *ingest.RecordChange) (err error) {
 	e := heap.Edit{Key: c.Key, Row: c.Encoded}
 	if e.Row == nil {
@@ -80,7 +86,7 @@ func (a *Applier) writeRow(c *ingest.RecordChange) (err error) {
 	return a.noteWritten(c.Relation, []heap.Edit{e})
 }
 
-// noteWritten passes edits that are in the batch on to the tick, and writes their index entries. It keeps the slice.
+// noteWritten follows the write of row changes to the batch: it adds them to the tick, and updates the table's indexes. It keeps the slice.
 func (a *Applier) noteWritten(rel *catalog.Relation, edits []heap.Edit) error {
 	edits = slices.DeleteFunc(edits, func(e heap.Edit) bool { return e.Old == nil && e.Row == nil })
 	a.keepEdits(rel, edits)
@@ -100,7 +106,7 @@ func indexesOf(rel *catalog.Relation) (indexes []catalog.Index) {
 	return indexes
 }
 
-// indexEdit updates indexes for an edit. set writes a new entry.
+// indexEdit updates the given indexes of a table for the change of one row. It writes each new entry with the function set.
 func (a *Applier) indexEdit(rel *catalog.Relation, indexes []catalog.Index, e *heap.Edit, set func(index delta.RelationID, entry, key []byte) error) error {
 	before, now, err := a.decoder.Decode(rel, e)
 	c := ingest.RecordChange{Relation: rel, Key: e.Key, Row: now}

@@ -10,25 +10,27 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// Checking a Kafka producer's record against constraints by itself (tryProduced) costs a read for each of its constraints, and a separate
-// write. A batch is therefore screened first, with reads in key order. A change that passes whatever happens to the batch's other changes
-// is written with its table's other changes, in key order. Only the remaining changes are checked one by one.
+// Checking a Kafka producer's record against the constraints by itself (tryProduced) costs a read for each constraint, and a separate write. A
+// record batch is therefore screened first: the keys of all its changes are looked up together, in key order. A change that satisfies the
+// constraints regardless of the batch's other changes needs no further check, and is written with the table's other changes in key order. Only
+// the remaining changes are checked one by one.
 
-// minScreenedChanges is the number of changes from which screening is cheaper than checking each change by itself.
+// minScreenedChanges is the fewest changes for which one sorted lookup for the whole batch is cheaper than checking each change by itself.
 const minScreenedChanges = 8
 
-// lookups are the keys that one constraint looks up for a batch.
+// lookups are the keys that must be looked up to check one constraint for all changes of a record batch.
 type lookups struct {
 	// The keys are looked up in index, or among the primary keys of table if index is 0.
 	table, index delta.RelationID
-	// unique says that no other row may have a key. Otherwise the constraint is a foreign key, and some row must have each key.
+	// unique is set for a UNIQUE constraint, under which no other row may have one of the keys. Otherwise the constraint is a foreign key, and
+	// each key must exist.
 	unique  bool
 	keys    []heap.Edit
-	changes []int // for each key, the change that needs it
+	changes []int // changes[i] is the index, in the record batch, of the change that needs keys[i].
 }
 
-// screen reports for each change of one producer's batch whether it is certain to pass its table's constraints, and to change no other row.
-// It returns nil if the batch cannot be screened, or is too small for that to pay.
+// screen checks the changes of one producer's record batch together. In its result, passes[i] is true if cs[i] is certain to satisfy the
+// table's constraints and to cascade to no other row. It returns nil if the batch cannot be checked this way, or is too small for that to pay.
 func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 	if len(cs) < minScreenedChanges || !cs[0].Relation.Constrained() || !a.canScreen(cs) {
 		return nil, nil
@@ -65,7 +67,8 @@ func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 	return passes, nil
 }
 
-// canScreen reports whether changes have their decoded rows, and none can remove a value that a foreign key refers to.
+// canScreen reports whether the changes can be checked together. Their rows must be decoded, and no change may be able to remove a value that
+// a foreign key references, because that could cascade to other rows.
 func (a *Applier) canScreen(cs []ingest.RecordChange) bool {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), cs[0].Relation) {
@@ -84,7 +87,8 @@ func (a *Applier) canScreen(cs []ingest.RecordChange) bool {
 	return true
 }
 
-// lookUp clears passes for the changes that one constraint might reject.
+// lookUp checks one UNIQUE or FOREIGN KEY constraint for the changes cs, by reading the keys in l. It sets passes[i] to false if the
+// constraint might reject cs[i], so that the caller checks that change individually.
 func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) error {
 	if a.runs[l.table] != nil {
 		if err := a.writeRuns(); err != nil {
@@ -93,7 +97,8 @@ func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) er
 	}
 	return a.batch.LookUp(l.table, l.index, l.keys, func(same []heap.SortKey, value []byte) {
 		isCertain := value != nil
-		if l.unique { // All these changes must be to the same row, which may have the entry already.
+		// A unique value is safe only if all changes that write it are changes of one row, and no other row has it in the index.
+		if l.unique {
 			row := cs[l.changes[same[0].Index]].Key
 			isEntryAvailable := value == nil || bytes.Equal(value, row)
 			changesOtherRow := func(k heap.SortKey) bool { return !bytes.Equal(cs[l.changes[k.Index]].Key, row) }

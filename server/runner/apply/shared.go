@@ -17,10 +17,12 @@ import (
 // Each member of a cluster groups the log's appends into ticks by its own timing, but the rows of some views depend on where a tick ends.
 // This file finds the appends at which every member must end a tick, and reads the decisions that the leader has recorded in them.
 
-// commonEnds finds the appends at which all members of a replicated database must end a tick, so that their views agree. These are the
-// shared cuts, which the leader appends to catalog.TimeTopic for that purpose, and the appends to the triggers of a view. A trigger is a
-// stream whose events make the view emit rows that are never revised, and that depend on its other inputs or on the clock. Appends to the
-// table of the shards' partial results count too, if a view takes its rows as events.
+// commonEnds finds the appends at which all members of a cluster must end a tick, so that their views agree. There are three kinds:
+//
+//   - A shared cut, which is a record that the leader appends to catalog.TimeTopic for that purpose.
+//   - An append to a view's trigger. A trigger is a stream whose events make the view emit rows that are never revised, and that depend on the
+//     view's other inputs or on the clock.
+//   - An append to the table of the shards' partial results, if a view treats each row inserted there as an event.
 type commonEnds struct {
 	snap      *catalog.Snapshot
 	timeTopic log.TopicID
@@ -29,7 +31,7 @@ type commonEnds struct {
 	triggers map[*catalog.Relation][]delta.RelationID
 }
 
-// refresh recomputes the topics if the catalog has changed.
+// refresh recomputes c.topics, the topics whose appends end a tick, if the catalog has changed.
 func (c *commonEnds) refresh(o *tick.Options) {
 	snap := o.Catalog.Current()
 	if c.snap == snap || !o.Replicated && !hasPartials(snap) {
@@ -41,7 +43,8 @@ func (c *commonEnds) refresh(o *tick.Options) {
 		c.timeTopic, c.topics[t.ID] = t.ID, true
 	}
 	for _, view := range snap.WithInternal() {
-		if partials, ok := snap.Partials(); ok && view.Staged() && view.Stage.Streams { // a later delete must not cancel a row that has arrived
+		// This view treats each inserted partial result as an event, which a later delete in the same tick would cancel.
+		if partials, ok := snap.Partials(); ok && view.Staged() && view.Stage.Streams {
 			c.topics[partials.Topic] = true
 		}
 		dependsOnOrder := view.Final || view.Temporal
@@ -107,9 +110,10 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	return err
 }
 
-// hasPublishedView reports whether at is from before the last restore, and is the Position from which the publication of a view resumes.
-// Such a Position counts as a shared cut, because a single node, for which every tick is a cut, may have chosen it. The windows that time
-// closed there must close there again, or their rows would be sent twice.
+// hasPublishedView reports whether a publication resumes sending a view's changes from the Position at, and that Position precedes the last
+// restore from a backup. All members of a cluster must then compute their views at that Position. The backup may come from a single node,
+// which computes its views at every tick. The windows that the passing of time closed at that Position must close there again, or their rows
+// would be sent twice.
 func (a *Applier) hasPublishedView(at log.Position) bool {
 	if forks := a.loadForks(); len(forks) == 0 || at.Sequence > forks[len(forks)-1].At.After {
 		return false
@@ -121,7 +125,8 @@ func (a *Applier) hasPublishedView(at log.Position) bool {
 	})) > 0
 }
 
-// ordersOf returns the leader's decisions in an append to catalog.TimeTopic, such as which rows expire, and none for any other append.
+// ordersOf returns the leader's decisions in an append to catalog.TimeTopic, such as which rows expire. It returns empty Orders for any other
+// append.
 func (a *Applier) ordersOf(e *log.Entry) (orders tick.Orders) {
 	if a.timeTopic.IsZero() {
 		topic, _ := a.o.Log.Topic(catalog.TimeTopic)
@@ -138,8 +143,8 @@ func hasPartials(snap *catalog.Snapshot) bool {
 	return ok
 }
 
-// noteAnnouncements records in t the watermarks that its last append announces for views over sharded streams. It is for a node outside a
-// cluster, whose views may have been defined for shards.
+// noteAnnouncements copies to t the watermarks that the tick's last append announces for views over sharded streams. It is called on a node
+// outside a cluster, because that node's views may have been defined in a sharded database.
 func (a *Applier) noteAnnouncements(t *tick.Tick, last *log.Entry) error {
 	for _, b := range last.Batches {
 		if b.Partition.Topic == a.common.timeTopic {

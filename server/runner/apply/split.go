@@ -14,7 +14,8 @@ import (
 // A shard is split by starting each new shard from a copy of the old shard's stores. The copied heap of tables has the rejected records and
 // the partial results of views for all partitions of the old shard. This file removes those of the partitions that the new shard lacks.
 
-// isSplitting reports whether splitHeap may have work at an append.
+// isSplitting reports whether this shard began as a copy of a larger shard, and the append at a Position is no later than the one at which
+// splitHeap removes the other shards' rows.
 func (a *Applier) isSplitting(at log.Position) bool {
 	return !a.o.Split.At.IsZero() && at.Sequence <= a.o.Split.Until.Sequence+1
 }
@@ -26,6 +27,7 @@ func (a *Applier) splitHeap(at log.Position) error {
 	if !a.isSplitting(at) {
 		return nil
 	}
+	// The first case skips all but the sharded tables and rejected records. In a replay, the second case only lists the relation as changed.
 	for _, rel := range snap.WithInternal() {
 		switch {
 		case rel.Kind != catalog.Rejected && rel.Kind != catalog.Table || !snap.Sharded(rel):
@@ -42,7 +44,7 @@ func (a *Applier) splitHeap(at log.Position) error {
 
 // removeOtherShards deletes the rejected records or partial results that are in the partitions of other shards.
 func (a *Applier) removeOtherShards(rel *catalog.Relation) (err error) {
-	partition, isTable := rel.ShardKey() // the column that has a row's partition
+	partition, isTable := rel.ShardKey() // partition is the index of the column with each row's partition number.
 	if !isTable {
 		partition = catalog.RejectedKey[0]
 	}

@@ -17,9 +17,10 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// The session that creates an index writes its entries before the definition commits, so that the applier, and with it every commit, need
-// not wait for them. The applier adopts these staged entries when it reaches the definition. If there are none, as in a replay or on a
-// follower, it fills the index itself.
+// The session that creates an index writes the index's entries before the definition commits. Otherwise the applier would have to build them,
+// and every commit would wait for that. Such entries are called staged. The session calls StageIndex, then CatchUp to bring the entries up to
+// date with the table, and finally Release. The applier adopts the staged entries when it reaches the definition (adoptStaged). If there are
+// none, as in a replay or on a follower, it builds the index itself.
 
 // stagedIndexes are the indexes that sessions are building.
 type stagedIndexes struct {
@@ -33,12 +34,12 @@ type StagedIndex struct {
 	rel      *catalog.Relation
 	index    *catalog.Index
 	progress indexProgress
-	// ended is set once the applier or Release has taken the index.
+	// ended is set once the applier has claimed the entries or Release has discarded them. CatchUp then fails.
 	ended atomic.Bool
 
 	mu      sync.Mutex
 	entries *heap.EntryWriter
-	// at is the Position of the rows that the entries reflect. It is zero while the entries are incomplete.
+	// at is the Position of the table's snapshot that the entries reflect. It is zero while the entries are incomplete.
 	at log.Position
 }
 
@@ -47,13 +48,14 @@ var (
 	errDuplicate    = errors.New("two rows have the same entry")
 )
 
-// StageIndex begins to build an index of a committed table. rel is the definition that has the index. The caller must call Release.
+// StageIndex begins to build the index x of an existing table, before the index's definition commits. rel is the table's definition with that
+// index. The caller must call Release.
 func (a *Applier) StageIndex(rel *catalog.Relation, x *catalog.Index) *StagedIndex {
 	s := &StagedIndex{applier: a, rel: rel, index: x, entries: a.o.Tables.StageIndex(x.ID, x.Unique)}
 	s.progress.relation, s.progress.index, s.progress.rows = rel.ID, x.ID, a.o.Tables.Stats(rel.ID).Rows
 	a.staged.mu.Lock()
 	defer a.staged.mu.Unlock()
-	// A later leader may have given the id to another index.
+	// The index's id may be in use, because a later leader of the cluster may have given it to another index. CatchUp then fails.
 	if a.staged.byID[x.ID] != nil || hasIndex(a.o.Catalog.Current(), x.ID) {
 		s.ended.Store(true)
 		return s
@@ -76,8 +78,8 @@ func hasIndex(snap *catalog.Snapshot, id delta.RelationID) bool {
 	return false
 }
 
-// CatchUp updates the entries to the table's newest rows, and returns the number of rows that were new or changed. It calls check with each
-// of those rows; isDuplicate says that another row has the same entry in a unique index. An error of check is returned.
+// CatchUp updates the index entries to the table's newest rows, and returns the number of rows that were new or changed. It calls check with
+// each of those rows; isDuplicate says that another row has the same entry in a unique index. If check fails, CatchUp returns its error.
 func (s *StagedIndex) CatchUp(ctx context.Context, check func(r row.Row, isDuplicate bool) error) (changed int64, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,14 +97,14 @@ func (s *StagedIndex) CatchUp(ctx context.Context, check func(r row.Row, isDupli
 	return s.progress.done.Load() - before, err
 }
 
-// catchUp is CatchUp for the holder of the mutex. An error of proceed interrupts it.
+// catchUp does the work of CatchUp, and requires s.mu. It calls proceed before each row, and stops if proceed returns an error.
 func (s *StagedIndex) catchUp(proceed func() error, check func(row.Row, bool) error) error {
 	tables, from := s.applier.o.Tables, s.at
 	snap, err := tables.Snapshot()
 	if err != nil {
 		return err
 	}
-	defer func() { _ = snap.Close() }() // it has only been read
+	defer func() { _ = snap.Close() }() // The snapshot was only read.
 	add := func(key, encoded []byte) error {
 		if err := proceed(); err != nil || encoded == nil {
 			return err
@@ -113,7 +115,8 @@ func (s *StagedIndex) catchUp(proceed func() error, check func(row.Row, bool) er
 	if !from.IsZero() {
 		err = s.applyChanges(snap, from, add)
 	}
-	if from.IsZero() || errs.Is(err, errs.NotFound) { // the changes are no longer kept
+	// The entries are built from all rows on the first call, and also if the undo records since the last call have been removed.
+	if from.IsZero() || errs.Is(err, errs.NotFound) {
 		err = s.fill(snap, add)
 	}
 	if err == nil {
@@ -140,7 +143,8 @@ func (s *StagedIndex) fill(snap *heap.Snapshot, add func(key, encoded []byte) er
 	return errors.Join(it.Err(), it.Close())
 }
 
-// applyChanges removes all outdated entries before it adds any, because rows may have exchanged their values in a unique index.
+// applyChanges updates the index entries for the rows that have changed between the Position from and the snapshot. It removes all outdated
+// entries before it adds any, because two rows may have swapped their values in a unique index.
 func (s *StagedIndex) applyChanges(snap *heap.Snapshot, from log.Position, add func(key, encoded []byte) error) error {
 	tables := s.applier.o.Tables
 	err := tables.History(snap, s.rel.ID, from, func(_ log.Position, d heap.Difference) error { return s.remove(d.Key, d.Old) })
@@ -213,12 +217,12 @@ func (s *StagedIndex) flushIfFull() error {
 	return s.entries.Flush()
 }
 
-// Release removes the entries, unless the applier has adopted them.
+// Release discards the index entries that the session has built, unless the applier has adopted them for the committed index.
 func (s *StagedIndex) Release() {
 	// The applier must not begin another index with this id meanwhile, so the index stays listed until its entries are gone.
 	s.mu.Lock()
 	if !s.ended.Swap(true) {
-		_ = s.entries.Discard() // if this fails, the next start removes them
+		_ = s.entries.Discard() // If this fails, the server's next start removes the entries.
 	}
 	s.mu.Unlock()
 	list := &s.applier.staged
@@ -229,7 +233,8 @@ func (s *StagedIndex) Release() {
 	}
 }
 
-// adoptStaged makes the batch adopt the staged entries of a new index. It reports false if there are none, or if they are unusable.
+// adoptStaged brings the entries that a session has built for the new index x up to date, and makes them part of the write batch. It reports
+// false if no session has built them, or if they are incomplete, have duplicates or were built for a different definition.
 func (a *Applier) adoptStaged(rel *catalog.Relation, x *catalog.Index) (bool, error) {
 	a.staged.mu.Lock()
 	s := a.staged.byID[x.ID]
@@ -259,7 +264,7 @@ func (a *Applier) adoptStaged(rel *catalog.Relation, x *catalog.Index) (bool, er
 
 // describeEntries returns an encoding of everything that decides which entries an index has.
 func describeEntries(rel *catalog.Relation, x *catalog.Index) []byte {
-	text, _ := json.Marshal([]any{rel.ID, rel.Columns, rel.Exprs, rel.LazyIndexes, x}) // cannot fail, because the catalog encodes the same values
+	text, _ := json.Marshal([]any{rel.ID, rel.Columns, rel.Exprs, rel.LazyIndexes, x}) // This cannot fail: the catalog encodes the same values.
 	return text
 }
 

@@ -13,11 +13,12 @@ import (
 // join processes the changes of its table before its events. So a tick must end between an event and a later change of the table. This file
 // finds the topics to which that rule applies.
 //
-// An input supplies events if it OnlyAdds, which holds for a stream and for an append-only materialized view. AppendOnly holds for such a
-// view alone. Every other input counts as a table.
+// An input supplies events if it is a stream or an append-only materialized view, which Relation.OnlyAdds reports. Every other input counts as
+// a table. The field Relation.AppendOnly is set only for such a view, not for a stream.
 
-// temporalTopics are the topics of the streams and tables that temporal joins and views with emit = 'on_window_close' read, also through
-// other views. Their rows depend on whether an event came before or after a change of a table.
+// temporalTopics are the topics whose order of appends matters to some view. They belong to the streams and tables that are read, directly or
+// through other views, by temporal joins and by views with emit = 'on_window_close'. The rows of those views depend on whether an event came
+// before or after a change of a table.
 type temporalTopics struct {
 	snap *catalog.Snapshot
 	// events are the topics from which the events come, and tables those from which the joined tables are computed.
@@ -101,9 +102,9 @@ func (t *temporalTopics) inputsOf(view *catalog.Relation) (inputs []*catalog.Rel
 	return inputs
 }
 
-// mergesWatermarks reports whether view has a watermark that combines those of several inputs with events, at least one of which is an
-// append-only view. Within a tick, the rows of that input have no order among the rows of the other inputs, so which rows are late would
-// depend on where ticks end. A view with emit = 'on_window_close' does not count, because it passes on no late rows.
+// mergesWatermarks reports whether a view's watermark combines the watermarks of several append-only inputs, at least one of which is a
+// materialized view. Within a tick, the rows of that materialized view have no order relative to the rows of the other inputs. Which rows are
+// late would therefore depend on where ticks end. A view with emit = 'on_window_close' does not count, because it passes on no late rows.
 func (t *temporalTopics) mergesWatermarks(view *catalog.Relation) bool {
 	if view.Final || len(view.EventTimes) == 0 {
 		return false
@@ -113,8 +114,8 @@ func (t *temporalTopics) mergesWatermarks(view *catalog.Relation) bool {
 	return len(eventInputs) > 1 && slices.ContainsFunc(eventInputs, isAppendOnlyView)
 }
 
-// add adds the topics of an input, and of all relations from which it is computed. events says that the input's rows are events. Otherwise
-// the input counts as a table, and so do the streams from which it is computed.
+// add records the topics of rel, an input of a view, and of all relations from which rel is computed. The parameter events says that the rows
+// of rel are events. Otherwise rel counts as a joined table, and so do the streams from which it is computed.
 func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 	for _, in := range t.snap.WithSources(rel) {
 		for _, partials := range t.snap.PartialsOf(in) { // A view over sharded streams reads the shards' results from these tables.

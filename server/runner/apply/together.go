@@ -13,7 +13,7 @@ import (
 // applyCycles applies the waiting changes of one append that are blocked only by each other, because their references form a cycle. It assumes
 // at first that all waiting rows exist, then repeatedly excludes the rows that would still violate a constraint, and applies the rest.
 func (a *Applier) applyCycles(l *waitList) error {
-	in := make([]bool, len(l.entries)) // whether each change is still assumed to be applied
+	in := make([]bool, len(l.entries)) // in[i] says that change i is still a candidate to be applied.
 	var queue []int
 	for i := range in {
 		var err error
@@ -24,7 +24,7 @@ func (a *Applier) applyCycles(l *waitList) error {
 			queue = append(queue, i)
 		}
 	}
-	needed := map[int][]int{} // the changes that reference what each change adds
+	needed := map[int][]int{} // needed[j] lists the changes that reference a row or value which change j adds.
 	for ; len(queue) > 0; queue = queue[1:] {
 		i := queue[0]
 		if !in[i] {
@@ -58,7 +58,8 @@ func (a *Applier) applyCycles(l *waitList) error {
 	return nil
 }
 
-// assumeAdded notes the row and the unique values that a waiting change would add, and reports whether the change may be part of a cycle.
+// assumeAdded records in l the primary key and the unique values that the blocked change i would add, so that checkInCycle can resolve
+// references to them. It reports whether the change may be part of a cycle of references.
 func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
 	if l.entries[i].state != stillBlocked {
 		return false, nil
@@ -85,8 +86,8 @@ func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
 	return true, nil
 }
 
-// checkInCycle returns the violation that would still block waiting change i if all changes marked in assumed were applied with it, or nil.
-// suppliers are the assumed changes that add a row which change i references.
+// checkInCycle checks the blocked change i against its constraints, as if each change j for which assumed[j] is true were applied with it. It
+// returns the violation that remains, or nil. suppliers are the assumed changes that add a row which change i references.
 func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []int, _ *violation, _ error) {
 	w, err := l.load(i)
 	if err != nil {
@@ -103,9 +104,9 @@ func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []
 	return suppliers, o, err
 }
 
-// replacesReferencedValue reports whether a change replaces a unique value that a foreign key may reference. Only applyChecked checks the referencing
-// rows and applies their ON UPDATE actions, so such a change must not be applied as part of a cycle. Releases with Mapping 0 allowed that,
-// and so must their replay.
+// replacesReferencedValue reports whether a change replaces a unique value that a foreign key may reference. Such a change must not be applied
+// as part of a cycle, because only applyChecked checks the referencing rows and applies their ON UPDATE actions. Early releases lacked this
+// rule, so it returns false for their tables (Mapping 0), and a replay gives the same rows.
 func (a *Applier) replacesReferencedValue(c *ingest.RecordChange) (bool, error) {
 	if c.Relation.Mapping == 0 {
 		return false, nil

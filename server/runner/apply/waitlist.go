@@ -15,8 +15,9 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// waitList holds the changes of one append that a constraint has blocked (constraints.go), numbered in their order. These may be all records
-// of a large Kafka transaction, so the changes and their keys move to disk, and only a waitEntry for each stays in memory.
+// waitList holds the changes of one append that a constraint has blocked, until they are tried again at the end of the append
+// (constraints.go). The changes are numbered in their order. They may be all records of a large Kafka transaction, so the changes and their
+// keys spill to disk, and only a waitEntry for each change stays in memory.
 type waitList struct {
 	entries []waitEntry
 	// changes has the encoded changes, which name their relations by an index in relations.
@@ -24,15 +25,16 @@ type waitList struct {
 	relations []*catalog.Relation
 	// numbers maps a row, a unique value or a reference (see dependencyKey) to a change's number plus one. The constants below name its key spaces.
 	numbers *spill.Index
-	// freed has the dependency keys of what has changed since the last call of takeUnblocked. They are noted only while isRetrying is set.
+	// freed lists the rows, unique values and references (see dependencyKey) that have changed since the last call of takeUnblocked, and so
+	// may no longer block a change. It is filled only while isRetrying is set.
 	freed      spill.Log
 	isRetrying bool
-	// memory is what each of changes, numbers and freed may hold in memory.
+	// memory is how many bytes each of the fields changes, numbers and freed may hold before it spills to disk.
 	memory int64
 	buffer []byte
 }
 
-// The groups of waitList.numbers.
+// These are the key spaces of waitList.numbers. Each comment says which change a key maps to.
 const (
 	byRow       = iota // the last change of a row
 	byViolation        // the last change that a violation has blocked
@@ -40,9 +42,10 @@ const (
 )
 
 type waitEntry struct {
-	// end is the offset in waitList.changes that follows the change.
+	// end is the offset in waitList.changes at which the encoded change ends.
 	end int64
-	// earlier is the number plus one of the previous change that the same violation has blocked, or 0.
+	// earlier links the changes that are blocked by the same row, unique value or reference. It is the previous such change's number plus one,
+	// or 0 if there is none.
 	earlier uint32
 	state   waitState
 }
@@ -51,7 +54,7 @@ type waitState uint8
 
 const (
 	stillBlocked waitState = iota
-	// superseded is a change that is rejected without another try, because a later change of its row has come.
+	// superseded marks a blocked change that is rejected without another try, because the append has a later change of the same row.
 	superseded
 	admitted
 )
@@ -63,7 +66,7 @@ type blockedChange struct {
 	fault     ingest.Fault
 }
 
-// waitShare is the fraction of a tick's memory that each part of a waitList may take.
+// Each buffer of a waitList or an effectList may take 1/waitShare of Options.TickBytes before it spills to disk.
 const waitShare = 8
 
 func newWaitList(o *tick.Options) *waitList {
@@ -82,7 +85,7 @@ func (l *waitList) close() {
 	l.numbers.Close()
 }
 
-// makeRoom moves to disk what has outgrown its memory.
+// makeRoom spills to disk each buffer of the list that exceeds its memory limit.
 func (l *waitList) makeRoom() error {
 	for _, records := range []*spill.Log{&l.changes, &l.freed} {
 		if records.End()-records.Spilled() > l.memory {
@@ -94,7 +97,7 @@ func (l *waitList) makeRoom() error {
 	return l.numbers.MakeRoom()
 }
 
-// find returns the number of the change that a group has for a dependency key.
+// find returns the number of the change that is stored under the key at (see dependencyKey) in one key space of l.numbers.
 func (l *waitList) find(group uint32, at string) (i int, found bool, err error) {
 	n, err := l.numbers.Get(group, []byte(at))
 	return int(n) - 1, n > 0, err
@@ -102,13 +105,15 @@ func (l *waitList) find(group uint32, at string) (i int, found bool, err error) 
 
 func (l *waitList) set(group uint32, at string, i int) { l.numbers.Set(group, []byte(at), uint64(i+1)) }
 
-// add gives a blocked change the next number. The caller must then store the changes in the order of their numbers.
+// add gives a blocked change the next number, but does not save its contents. The caller must then call store for the added changes, in the
+// order of their numbers.
 func (l *waitList) add(c *ingest.RecordChange) {
 	l.set(byRow, dependencyKey(c.Relation.ID, c.Key), len(l.entries))
 	l.entries = append(l.entries, waitEntry{})
 }
 
-// supersede ends the wait of an earlier change of the same row.
+// supersede marks the blocked change of the same row as c, if there is one, so that it is rejected without another try. It would otherwise
+// overwrite c, which is newer.
 func (l *waitList) supersede(c *ingest.RecordChange) error {
 	i, found, err := l.find(byRow, dependencyKey(c.Relation.ID, c.Key))
 	if found {
@@ -162,7 +167,7 @@ func (l *waitList) load(i int) (*blockedChange, error) {
 	return w, err
 }
 
-// appendNullable appends bytes that may be nil, after their length plus one.
+// appendNullable appends the length of field plus one, and then its bytes. It encodes a nil field as the single byte 0.
 func appendNullable(dst, field []byte) []byte {
 	if field == nil {
 		return append(dst, 0)
@@ -178,7 +183,8 @@ func readNullable(d *varint.Decoder) []byte {
 	return d.Take(int(n - 1))
 }
 
-// block notes that a change must be tried again once the row, unique value or reference behind its violation has changed.
+// block records that change i is blocked by the row, unique value or reference that the key at identifies. takeUnblocked returns the change
+// once that obstacle has changed.
 func (l *waitList) block(i int, at string) error {
 	earlier, _, err := l.find(byViolation, at)
 	l.entries[i].earlier = uint32(earlier + 1)
@@ -206,7 +212,7 @@ func (l *waitList) takeUnblocked() (unblocked []int, _ error) {
 		for i := last; i >= 0; i = int(l.entries[i].earlier) - 1 {
 			unblocked = append(unblocked, i)
 		}
-		l.set(byViolation, string(at), -1) // No change waits for it any more.
+		l.set(byViolation, string(at), -1) // This clears the key, because no change is blocked by it any more.
 		if err := l.numbers.MakeRoom(); err != nil {
 			return nil, err
 		}

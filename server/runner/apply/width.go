@@ -15,8 +15,8 @@ import (
 // number of their records and the width of the topic's earlier rows.
 
 const (
-	// The decoded rows of the appends that are merged into one tick may take 1/tickShare of the views' memory. ReadBytes does not bound
-	// them, because the log is compressed.
+	// The decoded rows of the appends that are merged into one tick may take 1/tickShare of Options.Memory. The limit on the bytes read from
+	// the log (ReadBytes) does not bound those rows, because the log is compressed.
 	tickShare = 32
 	// unknownWidth is the size in bytes that is assumed for a row of a topic that has had no rows yet.
 	unknownWidth = 1024
@@ -36,7 +36,7 @@ func (w *widths) of(topic log.TopicID) int64 {
 // countRecords returns the number of records that take effect with an append.
 func countRecords(e *log.Entry) int64 { return sumRecords(e, func(log.TopicID) int64 { return 1 }) }
 
-// sumRecords adds up the records that take effect with an append, each with the weight of its topic.
+// sumRecords returns a weighted count of the records that take effect with an append. Each record counts as weight(topic).
 func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	for i := range e.Batches {
 		n += int64(e.Batches[i].Records) * weight(e.Batches[i].Partition.Topic)
@@ -47,16 +47,17 @@ func sumRecords(e *log.Entry, weight func(log.TopicID) int64) (n int64) {
 	return n
 }
 
-// learnEdits updates the widths from the changes of tables.
+// learnEdits updates the mean row size of each table's topic from the table's changed rows.
 func (w *widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]heap.Edit) {
 	for id, edits := range all {
-		if rel, ok := snap.ByID(id); ok { // a NULL takes one byte in an edit, and more in a delta
+		// The estimate adds 8 bytes for each column, because a value such as NULL takes one byte when encoded and more when decoded.
+		if rel, ok := snap.ByID(id); ok {
 			w.byTopic.Store(rel.Topic, tick.EditBytes(edits...)/int64(len(edits))+8*int64(len(rel.Columns)))
 		}
 	}
 }
 
-// learn updates the widths from the rows of a tick.
+// learn updates the mean row size of each topic from the rows of a tick.
 func (w *widths) learn(t *tick.Tick) {
 	w.learnEdits(t.Catalog, t.Edits)
 	sizes := map[delta.RelationID]struct{ bytes, rows int64 }{}
@@ -73,7 +74,7 @@ func (w *widths) learn(t *tick.Tick) {
 	}
 }
 
-// hasSeveralWrites reports whether more than one of the appends has records for some relation.
+// hasSeveralWrites reports whether more than one of the appends has records of a table or a stream.
 func hasSeveralWrites(snap *catalog.Snapshot, entries []log.Entry) bool {
 	ofRelation := func(topic log.TopicID) int64 {
 		if rel, ok := snap.ByTopic(topic); ok && rel.IsTableOrStream() {
