@@ -12,20 +12,22 @@ import (
 )
 
 // Each view consumes the changes of its inputs at its own pace. The Buffer therefore keeps a queue for each relation, ordered by tick (a
-// numbered batch of appends), from which every reader takes its own range of ticks. An entry of the queue is a chunk.
+// numbered batch of appends), from which every view reads its own range of ticks. An entry of the queue is called a chunk. The relation's
+// writer calls Add, a view calls Range and Join, and Trim removes the chunks that all views have read.
 
 const (
-	// smallChunk is the size up to which a chunk stays in memory beyond the budget, until twice the budget is used. Small chunks belong to
-	// the fast views, which should not pay for a file because a slow view fills the memory.
+	// smallChunk is the size up to which a chunk stays in memory even if the Buffer has exceeded Options.Memory, until it holds twice that
+	// much. Small chunks belong to fast views, which should not have to use a file because a slow view fills the memory.
 	smallChunk = 16 << 10
-	// columnOverhead estimates the memory of an Arrow array apart from its buffers, chunkOverhead that of a chunk in a file, and appendBytes
-	// that of an ivm.Append.
+	// These constants estimate memory in bytes: columnOverhead for an Arrow array apart from its buffers, chunkOverhead for a Chunk apart from
+	// its rows, and appendBytes for an ivm.Append.
 	columnOverhead = 512
 	chunkOverhead  = 256
 	appendBytes    = 96
 )
 
-// Deltas has the changed rows of a relation, and further deltas that describe those rows to their readers, such as their watermarks.
+// Deltas has the changed rows of a relation, under the relation's id. Under other ids it may have further deltas with metadata about those
+// rows, such as their watermarks.
 type Deltas = map[delta.RelationID]delta.Delta
 
 // Options describe a Buffer.
@@ -33,11 +35,11 @@ type Options struct {
 	// Memory is the budget in bytes.
 	Memory int64
 	Spill  *spill.Space
-	// Retry runs a write of a file, and may repeat it while the disk is full.
+	// Retry calls write, which may write to a temporary file, and may repeat the call while the disk is full.
 	Retry func(write func() error) error
 }
 
-// Buffer has the changes of all relations. Its methods may be called from any goroutine.
+// Buffer keeps the changes of all relations until the views have read them. Its methods may be called from any goroutine.
 type Buffer struct {
 	o     Options
 	files files
@@ -45,7 +47,7 @@ type Buffer struct {
 		sync.Mutex
 		queues map[delta.RelationID]*queue
 		memory int64
-		// freed is closed when chunks are next removed. It is nil until Usage is called.
+		// freed is the channel that Usage returns. It is closed and set to nil when chunks are removed, and Usage creates the next one.
 		freed chan struct{}
 	}
 }
@@ -60,7 +62,7 @@ type queue struct {
 // Chunk is the change of a relation in one tick, or a part of it.
 type Chunk struct {
 	Tick schedule.Tick
-	// Part says that the change has several chunks.
+	// Part says that the relation's change in this tick is split into several chunks.
 	Part bool
 	// Retracts says that some of the relation's rows have a negative weight.
 	Retracts bool
@@ -68,7 +70,7 @@ type Chunk struct {
 	// in memory.
 	Rows, Appends int
 	Bytes         int64
-	// Arrivals divides the rows of the tick's streams among their appends.
+	// Arrivals says which rows of the tick's streams came from which append.
 	Arrivals []ivm.Append
 
 	relation delta.RelationID
@@ -84,8 +86,9 @@ func New(o Options) *Buffer {
 	return b
 }
 
-// Add appends a chunk, the change in one tick or some of it, to a relation's changes, and sets its Rows, Retracts and Bytes. The Buffer
-// keeps the deltas, which must not be released or changed afterwards. Readers must not ask for a tick before its last chunk has been added.
+// Add appends a chunk to a relation's queue. deltas has the relation's change in the tick c.Tick, or a part of that change. Add computes the
+// chunk's Rows, Retracts and Bytes. The Buffer keeps the deltas, which must not be released or changed afterwards. Readers must not ask for a
+// tick before its last chunk has been added.
 func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 	c.relation, c.Rows = relation, deltas[relation].Len()
 	c.Retracts = slices.ContainsFunc(deltas[relation].Weights, func(w int64) bool { return w < 0 })
@@ -95,7 +98,7 @@ func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 		}
 		c.Bytes += int64(processors.Batch{Rows: d.Rows}.Bytes()+8*len(d.Weights)) + d.Rows.NumCols()*columnOverhead
 		for _, column := range d.Rows.Columns() {
-			column.NullN() // an array caches this at first use, which would otherwise be a race between readers
+			column.NullN() // This fills the array's cached null count, on which concurrent readers would otherwise race.
 		}
 	}
 	return b.o.Retry(func() (err error) {
@@ -140,7 +143,7 @@ func (c *Chunk) memory() int64 {
 	return n
 }
 
-// Range returns the chunks of a relation in the ticks (from, to]. They are valid until Trim passes them.
+// Range returns the chunks of a relation in the ticks (from, to]. They are valid until Trim removes them.
 func (b *Buffer) Range(relation delta.RelationID, from, to schedule.Tick) []*Chunk {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -151,7 +154,7 @@ func (b *Buffer) Range(relation delta.RelationID, from, to schedule.Tick) []*Chu
 	return slices.Clone(q.chunks[q.indexAfter(from):q.indexAfter(to)])
 }
 
-// CountRows returns the sum of Chunk.Rows over a Range.
+// CountRows returns the number of changed rows that a relation has in the ticks (from, to].
 func (b *Buffer) CountRows(relation delta.RelationID, from, to schedule.Tick) (rows int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -185,7 +188,8 @@ func (b *Buffer) Revoke(relation delta.RelationID, t schedule.Tick) {
 	}
 }
 
-// Trim removes the chunks that all readers have taken. consumed returns the tick up to which that holds for a relation.
+// Trim removes the chunks that all readers have processed. The function consumed returns, for a relation, the last tick that all its readers
+// have processed.
 func (b *Buffer) Trim(consumed func(delta.RelationID) schedule.Tick) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -213,7 +217,7 @@ func (b *Buffer) free(chunks []*Chunk) {
 	}
 }
 
-// RemoveFiles removes the files whose chunks have been trimmed. Trim leaves that to this method, because it takes long.
+// RemoveFiles deletes the temporary files all of whose chunks Trim has removed. Trim does not delete them itself, because that is slow.
 func (b *Buffer) RemoveFiles() { b.files.removeUnused() }
 
 // Usage returns the bytes that the Buffer has in memory and on disk, and a channel that is closed when some of them have been freed.

@@ -22,12 +22,12 @@ import (
 // fileBytes is the size at which the next chunk begins a new file. A file is removed with its last chunk.
 const fileBytes = 64 << 20
 
-// files has the chunks that do not fit into memory.
+// files manages the temporary files with the chunks that do not fit in memory.
 type files struct {
 	space *spill.Space
 	// writing is held while a chunk is written.
 	writing iolock.Mutex
-	// bytes is the size of the files that have chunks.
+	// bytes is the total size of the files that still have a chunk in use.
 	bytes atomic.Int64
 	mu    struct {
 		sync.Mutex
@@ -42,15 +42,15 @@ type file struct {
 	chunks int
 }
 
-// storedChunk is a chunk in a file, with one block for each delta.
+// storedChunk locates a chunk (buffered changes of one relation) in a temporary file. Each of its deltas is one block of that file.
 type storedChunk struct {
 	file   *file
 	deltas []storedDelta
 }
 
-// storedDelta is a delta whose block has its weights, and then its rows as an Arrow IPC stream.
+// storedDelta locates one delta in a temporary file. Its block has the weights, and then the rows as an Arrow IPC stream.
 type storedDelta struct {
-	// Delta has neither rows nor weights.
+	// Delta has only the relation's id and the Positions. The rows and the weights are in the file.
 	delta.Delta
 	key     delta.RelationID
 	schema  *arrow.Schema
@@ -86,7 +86,7 @@ func (f *files) write(deltas Deltas) (*storedChunk, error) {
 	return c, nil
 }
 
-// addChunk returns the file for a new chunk.
+// addChunk returns the file to which the next chunk is written, and counts that chunk as a user of the file.
 func (f *files) addChunk() *file {
 	f.mu.Lock()
 	defer f.mu.Unlock()

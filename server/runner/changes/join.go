@@ -16,21 +16,21 @@ import (
 // A view that is behind takes several buffered changes (chunks) of an input in one step. This file concatenates such chunks into one
 // change, and caches the result for the other views that read the same range. "Join" means concatenation here, not a relational join.
 
-// parallelRows is the number of rows from which the columns of records are concatenated in parallel.
+// parallelRows is the fewest rows for which Concatenate copies the columns in parallel.
 const parallelRows = 4096
 
-// keptJoins is how many results of Join are cached for a relation. One is not enough, because its readers are seldom all in the same step.
-// A result that exceeds Options.Memory is cached alone.
+// keptJoins is how many results of Join are cached for a relation. One is not enough, because the views that read the relation are seldom all
+// at the same range of ticks. A result that exceeds Options.Memory replaces all other results.
 const keptJoins = 3
 
-// Joined is the deltas of consecutive chunks as one change. Its readers must not release or change them.
+// Joined is the concatenation of a relation's changes in consecutive chunks. Several views share it, so none may release or change its deltas.
 type Joined struct {
 	Deltas Deltas
 	// derived caches the values that readers compute from the deltas: see Derive.
 	derived sync.Map
 }
 
-// Derive returns the result of compute, which is called once for all readers that have the same key.
+// Derive returns the result of compute, and caches it in j under key. The views that share j thus compute each such value only once.
 func Derive[T any](j *Joined, key any, compute func() T) T {
 	once, _ := j.derived.LoadOrStore(key, sync.OnceValue(compute))
 	return once.(func() T)()
@@ -49,7 +49,7 @@ func SizeOf(chunks []*Chunk) (bytes int64) {
 	return bytes
 }
 
-// Join returns consecutive chunks of one relation as one change.
+// Join concatenates consecutive chunks of one relation into one change. It reads the chunks that are on disk, and caches the result.
 func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
 	first, last := chunks[0], chunks[len(chunks)-1]
 	b.mu.Lock()
@@ -149,8 +149,8 @@ func Concatenate(records []arrow.Record) (arrow.Record, error) {
 	return array.NewRecord(records[0].Schema(), columns, rows), nil
 }
 
-// JoinArrivals returns the Arrivals of consecutive chunks, which say which append brought which rows, with their row numbers adjusted to
-// the joined rows of each stream.
+// JoinArrivals concatenates the Arrivals of consecutive chunks, which say which append brought which rows. It shifts their row numbers, so
+// that they refer to the concatenated rows of each stream.
 func JoinArrivals(chunks []*Chunk) []ivm.Append {
 	if len(chunks) == 1 {
 		return chunks[0].Arrivals
