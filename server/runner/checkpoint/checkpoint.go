@@ -15,13 +15,16 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// This file finds the checkpoints on disk, reads the views' saved state from them, links and removes them, and checks them for damage.
+// writer.go creates them.
+
 // Checkpoint is a complete checkpoint on disk. A nil Checkpoint means that there is none, and is allowed only where a method says so.
 type Checkpoint struct {
 	fs       vfs.FS
 	dir      string
 	manifest *manifest
-	// files maps each *ivm.Program that was written to the checkpoint or read from it to its savedFile, which the next checkpoint reuses.
-	// One view may still read the checkpoint while others write the next.
+	// files maps each *ivm.Program that was written to this checkpoint or read from it to its savedFile. The next checkpoint links that file
+	// if the program's state is unchanged. It is a sync.Map, because one view may still read this checkpoint while others write the next.
 	files sync.Map
 }
 
@@ -46,7 +49,8 @@ func FindNewest(fs vfs.FS, root string) (newest *Checkpoint, _ error) {
 	for _, name := range names {
 		dir := fs.PathJoin(root, name)
 		m, err := readManifest(fs, dir)
-		if err != nil && !errs.Is(err, errs.Corrupt) { // FindDamagedManifest reports that, and the circuits are computed from their inputs.
+		// A checkpoint with a damaged manifest is skipped. FindDamagedManifest reports it, and the views are computed again from their inputs.
+		if err != nil && !errs.Is(err, errs.Corrupt) {
 			return nil, err
 		}
 		if m != nil && (newest == nil || newest.Position().Less(m.position())) {
@@ -68,7 +72,7 @@ func Exists(fs vfs.FS, root string) (bool, error) {
 	return newest != nil, err
 }
 
-// Position returns the Position of all circuits in the checkpoint. It is zero for nil.
+// Position returns the Position at which all circuits in the checkpoint were saved. It returns zero if c is nil.
 func (c *Checkpoint) Position() log.Position {
 	if c == nil {
 		return log.Position{}
@@ -76,7 +80,8 @@ func (c *Checkpoint) Position() log.Position {
 	return c.manifest.position()
 }
 
-// Has reports whether a view was running when the checkpoint was written. It is false for nil.
+// Has reports whether the checkpoint has the state of a view, which means that the view was running at that time. It returns false if c is
+// nil.
 func (c *Checkpoint) Has(id delta.RelationID) bool {
 	if c == nil {
 		return false
@@ -85,12 +90,14 @@ func (c *Checkpoint) Has(id delta.RelationID) bool {
 	return ok
 }
 
-// Definitions returns the Circuit.Definitions that were saved with a view.
+// Definitions returns the definitions of relations that a view's saved circuit was compiled with, and that were already outdated when it was
+// saved (Circuit.Definitions).
 func (c *Checkpoint) Definitions(id delta.RelationID) []*catalog.Relation {
 	return c.manifest.Definitions[circuitName(id)]
 }
 
-// Progress returns the Circuit.Progress that was saved with a view.
+// Progress returns the encoded event times that were saved with a view, from which its state can be rebuilt without its file
+// (Circuit.Progress).
 func (c *Checkpoint) Progress(id delta.RelationID) []byte {
 	return c.manifest.Progress[circuitName(id)]
 }
@@ -101,8 +108,9 @@ func (c *Checkpoint) Time() time.Time { return time.UnixMicro(c.manifest.Time) }
 // Streams returns the event times that the streams had reached, as given to Writer.SetStreams. Earlier releases saved none.
 func (c *Checkpoint) Streams() ivm.Streams { return c.manifest.Streams }
 
-// Read passes the saved state of a view to load, which must restore it into the program into. The next checkpoint reuses the file if that
-// program's Circuit.StateVersion is still 0. Errors: Corrupt, and Conflict for a file that an earlier release has removed on purpose.
+// Read passes the saved state of a view to the function load, which must restore that state into the program given as "into". The next
+// checkpoint reuses the file if the program has not changed since, that is, if its Circuit.StateVersion is still 0. Errors: Corrupt, and
+// Conflict for a file that an earlier release has removed on purpose.
 func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(State) error) error {
 	name := circuitName(id)
 	f := savedFile{path: c.fs.PathJoin(c.dir, name), sum: c.manifest.Files[name]}
@@ -119,7 +127,7 @@ func (c *Checkpoint) Read(id delta.RelationID, into *ivm.Program, load func(Stat
 	return err
 }
 
-// Link links the checkpoint's files into another folder of checkpoints.
+// Link creates a copy of the checkpoint in the folder root, by linking its files.
 func (c *Checkpoint) Link(root string) error {
 	dir := c.fs.PathJoin(root, c.manifest.folder())
 	for name := range c.manifest.Files {
@@ -135,7 +143,8 @@ func (c *Checkpoint) Link(root string) error {
 	return vfs.LinkInto(c.fs, dir, c.fs.PathJoin(c.dir, manifestName))
 }
 
-// RemoveOthers removes everything else in the folder of checkpoints, except for the entry with the name kept.
+// RemoveOthers removes all entries of the folder that contains this checkpoint, except the checkpoint itself and the entry whose name is the
+// parameter kept.
 func (c *Checkpoint) RemoveOthers(kept string) error {
 	root := c.fs.PathDir(c.dir)
 	names, err := c.fs.List(root)
@@ -150,7 +159,7 @@ func (c *Checkpoint) RemoveOthers(kept string) error {
 // removeCheckpoint removes a checkpoint's folder. It frees the files of large states (packs) gradually, because the log's syncs wait while
 // the file system frees a large file.
 func removeCheckpoint(fs vfs.FS, dir string) error {
-	folders, _ := vfs.Matching(fs, dir, "*"+packsSuffix) // RemoveAll meets each error again
+	folders, _ := vfs.Matching(fs, dir, "*"+packsSuffix) // Errors are ignored here, because RemoveAll reports them again.
 	for _, folder := range folders {
 		packs, _ := vfs.Matching(fs, folder, "*")
 		for _, pack := range packs {
@@ -160,13 +169,13 @@ func removeCheckpoint(fs vfs.FS, dir string) error {
 	return fs.RemoveAll(dir)
 }
 
-// FindDamagedManifest returns a Corrupt error if a manifest of the checkpoints in dir is damaged or missing, or else nil. A start ignores
-// such a checkpoint.
+// FindDamagedManifest returns a Corrupt error if the manifest of a checkpoint in dir is damaged or missing, and otherwise nil. A starting
+// server ignores such a checkpoint.
 func FindDamagedManifest(fs vfs.FS, dir string) error {
 	return inspectManifests(fs, dir, func(string, *manifest) error { return nil })
 }
 
-// FindDamage is FindDamagedManifest that also reads the files of all circuits.
+// FindDamage checks the manifests like FindDamagedManifest, and also verifies the checksums of every view's files.
 func FindDamage(fs vfs.FS, dir string) error {
 	discard := func(s State) (err error) {
 		if s.pieces.list != nil {
@@ -184,9 +193,10 @@ func FindDamage(fs vfs.FS, dir string) error {
 	})
 }
 
-// inspectManifests calls inspect with the manifest of each checkpoint in dir, and returns the first damage.
+// inspectManifests calls inspect with the manifest of each checkpoint in dir, and returns the first Corrupt error. A folder without a manifest
+// counts as damage only if no folder has one, because a checkpoint loses its manifest while it is being removed.
 func inspectManifests(fs vfs.FS, dir string, inspect func(folder string, m *manifest) error) error {
-	folders, _ := vfs.Matching(fs, dir, folderPattern) // FindNewest reports what cannot be listed
+	folders, _ := vfs.Matching(fs, dir, folderPattern) // FindNewest reports the error if dir cannot be listed.
 	incomplete := 0
 	for _, folder := range folders {
 		m, err := readManifest(fs, folder)

@@ -22,9 +22,9 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// A view's file in a checkpoint normally holds the circuit's serialized state. For a large state it holds an index instead, which refers to
-// two folders next to the file: the packs, which are files with pieces of the serialized state, and the store of evicted state. See
-// docs/internals/format/circuit.md.
+// This file writes and reads one view's file of a checkpoint. That file normally holds the circuit's serialized state. For a large state it
+// holds an index instead, which refers to two folders next to the file. The first has the packs, which are files with pieces of the serialized
+// state. The second has a copy of the key-value store with the state that was evicted from memory. See docs/internals/format/circuit.md.
 const (
 	indexMagic               = "MIRACLEP\x01"
 	packsSuffix, storeSuffix = ".packs", ".store"
@@ -32,10 +32,10 @@ const (
 	minIndexedBytes = 4 * limit.MiB
 )
 
-// stateIndex is the index of a large state. It is stored as JSON after indexMagic.
+// stateIndex lists where the pieces of a large saved state are stored. It is written to the view's checkpoint file as JSON, after indexMagic.
 type stateIndex struct {
 	Pieces []piece `json:"pieces"`
-	// Store has the files of the evicted state.
+	// Store describes, by name, the files with the state that was evicted from memory to disk.
 	Store map[string]storeFile `json:"store,omitempty"`
 }
 
@@ -50,11 +50,13 @@ type circuitFile struct {
 	program *ivm.Program
 	edition int64 // the Circuit.StateVersion that is saved
 	path    string
-	// previous is the view's file in the last checkpoint. unchanged says that the state is the same, so the new file is a link to previous.
+	// previous is the view's file in the last checkpoint. unchanged says that the view's state has not changed since then, so the new file is
+	// a link to that file.
 	previous  savedFile
 	unchanged bool
-	// A small state is in state, and a large state goes to the writer packs, which splits it into pieces. evicted says that a copy of the
-	// view's store is beside the file.
+	// The field state buffers the file's contents. For a large state, packs is not nil and writes the state to separate files in pieces, and
+	// the buffer gets only the list of those pieces. evicted says that the view also has state on disk, which is copied to a folder beside the
+	// file.
 	state   bytes.Buffer
 	packs   *pieceWriter
 	evicted bool
@@ -63,7 +65,7 @@ type circuitFile struct {
 	finished bool
 }
 
-// serialize copies all that the file needs from the view, which must be between two steps.
+// serialize copies the view's state, so that finish can later write the file while the view runs. The view must be between two steps.
 func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	f.evicted = c.Store != nil
 	if f.packs == nil && !f.evicted && c.Program.Memory() < cmp.Or(c.LargeFrom, minIndexedBytes) {
@@ -74,7 +76,8 @@ func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	}
 	var out io.Writer = f.packs
 	if c.IsForOlderMembers {
-		out = struct{ io.Writer }{out} // The wrapper hides the methods of processors.Splicer.
+		// The wrapper hides the methods of processors.Splicer, so that the circuit writes the plain format that earlier releases can read.
+		out = struct{ io.Writer }{out}
 	}
 	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(out) }); err != nil || !f.evicted {
 		return err
@@ -82,7 +85,8 @@ func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	return c.Store.Checkpoint(f.path + storeSuffix)
 }
 
-// finish makes the file durable, unless it is already. It does not access the view, which may be running again.
+// finish writes and syncs the file, or links the previous checkpoint's file if the state is unchanged. A second call does nothing. It does not
+// access the view, which may be running again.
 func (f *circuitFile) finish(fs vfs.FS) (err error) {
 	if f.finished {
 		return nil
@@ -104,7 +108,7 @@ func (f *circuitFile) finish(fs vfs.FS) (err error) {
 	return err
 }
 
-// movedTo describes the finished file after it has moved to another path.
+// movedTo returns a description of the finished file under a new path, for the next checkpoint to reuse. It moves nothing itself.
 func (f *circuitFile) movedTo(path string) savedFile {
 	moved := savedFile{path: path, sum: f.sum, edition: f.edition, pieces: f.packs.movedTo(path + packsSuffix)}
 	if f.unchanged {
@@ -162,18 +166,18 @@ func describeStoreFile(fs vfs.FS, path string) (d storeFile, err error) {
 	return d, err
 }
 
-// State is a view's file of a checkpoint, opened.
+// State is the saved state of one view, opened for reading from a checkpoint.
 type State struct {
 	// Reader yields the circuit's serialized state, which has Size bytes.
 	io.Reader
 	Size   int64
 	pieces pieces
-	// Store are the paths of the evicted state's files.
+	// Store has the paths of the files with the state that the view had evicted from memory to disk.
 	Store []string
 }
 
-// readSaved opens a view's file of a checkpoint and the files that its index refers to, and passes them to read. Damage
-// is reported as Corrupt.
+// readSaved verifies and opens a view's file of a checkpoint, and passes its state to read. For a large state that includes the separate files
+// which the view's file lists. Damage is reported as Corrupt.
 func readSaved(fs vfs.FS, path string, sum uint64, read func(State) error) error {
 	return readSummed(fs, path, sum, func(file io.Reader) error {
 		r := bufio.NewReader(file)

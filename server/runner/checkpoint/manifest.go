@@ -18,8 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint is a folder with one file for each circuit, and a manifest. The folder gets its name once it is complete, and loses its manifest
-// only while it is removed in favor of a newer one. Earlier releases wrote the manifest after the rename.
+// A checkpoint is a folder with one file for each circuit, and a manifest, which has the Position and the files' checksums. The folder is
+// renamed to its final name once it is complete. It loses its manifest only while it is being removed in favor of a newer checkpoint. Earlier
+// releases wrote the manifest after the rename.
 const (
 	manifestName    = "manifest.json"
 	manifestVersion = 1
@@ -30,12 +31,13 @@ type manifest struct {
 	Epoch    uint32            `json:"epoch"`
 	Sequence uint64            `json:"sequence"`
 	Files    map[string]uint64 `json:"files"` // name → xxh3 of the contents
-	// Definitions maps the name of a circuit's file to the outdated definitions that the circuit was compiled with.
+	// Definitions maps the name of a circuit's file to the definitions of relations that the circuit was compiled with, and that the catalog
+	// has since replaced.
 	Definitions map[string][]*catalog.Relation `json:"definitions,omitempty"`
 	// Time is the log's time at the Position, in Unix microseconds.
 	Time    int64       `json:"time,omitempty"`
 	Streams ivm.Streams `json:"streams,omitempty"`
-	// Progress maps the name of a circuit's file to Circuit.Progress.
+	// Progress maps the name of a circuit's file to the event times from which its state can be rebuilt without the file (Circuit.Progress).
 	Progress map[string][]byte `json:"progress,omitempty"`
 
 	// isLegacy says that a release up to 0.20261228 has written the checkpoint. Those releases remove the file of a view that stops, so a
@@ -57,7 +59,8 @@ func (m *manifest) folder() string { return fmt.Sprintf("%d-%d", m.Epoch, m.Sequ
 // folderPattern matches the results of folder.
 const folderPattern = "[0-9]*-[0-9]*"
 
-// write completes the checkpoint in the temporary folder dir.
+// write writes and syncs the manifest in the temporary folder dir, which completes the checkpoint there. The file has one line of JSON, and a
+// second line with its checksum.
 func (m *manifest) write(fs vfs.FS, dir string) error {
 	text, err := json.Marshal(m)
 	if err != nil {
@@ -73,10 +76,10 @@ func (m *manifest) write(fs vfs.FS, dir string) error {
 	return vfs.SyncDir(fs, dir)
 }
 
-// sumLine returns the second line of a manifest, given the first.
+// sumLine returns the checksum line that follows a manifest's line of JSON.
 func sumLine(text []byte) string { return fmt.Sprintf("%016x\n", xxh3.Hash(text)) }
 
-// readManifest returns the manifest of a folder, or nil if the folder is no complete checkpoint. Damage is a Corrupt error.
+// readManifest returns the manifest in a folder, or nil if the folder is not a complete checkpoint. It reports damage as a Corrupt error.
 func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 	path := fs.PathJoin(dir, manifestName)
 	f, err := fs.Open(path)
@@ -90,7 +93,7 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 		return nil, err
 	}
 	text, sum, _ := bytes.Cut(all, []byte("\n"))
-	m := &manifest{isLegacy: len(sum) == 0} // Those releases wrote no checksum.
+	m := &manifest{isLegacy: len(sum) == 0} // Releases up to 0.20261228 wrote no checksum line.
 	if !m.isLegacy && string(sum) != sumLine(text) {
 		return nil, errs.New(errs.Corrupt, "checkpoint %s: its checksum does not match", path)
 	}

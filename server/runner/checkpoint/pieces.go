@@ -22,15 +22,15 @@ const (
 	minPieceBytes, maxPieceBytes = 64 << 10, 1 << 20
 	// boundaryMask selects 16 bits of the rolling hash, so a piece ends on average 64 KiB after it has reached minPieceBytes.
 	boundaryMask = 0xffff << 48
-	// maxPacks bounds the number of packs of one circuit. When it is reached, only the pack with the most live bytes is
-	// reused.
+	// maxPacks bounds the number of pack files that hold the pieces of one circuit's state. When it is reached, the next checkpoint reuses
+	// only the pack with the most bytes in use, and writes the other pieces again.
 	maxPacks = 64
 	// rewriteEvery is the number of checkpoints after which all pieces are written again, so that damage to an old pack
 	// does not persist.
 	rewriteEvery = 1000
 )
 
-// piece is a part of a circuit's checkpoint.
+// piece locates one chunk of a circuit's serialized state: a range of bytes in the file Pack, with its checksum.
 type piece struct {
 	Pack   string    `json:"pack"`
 	Offset int64     `json:"offset"`
@@ -43,7 +43,8 @@ func sumOf(b []byte) [2]uint64 {
 	return [2]uint64{sum.Hi, sum.Lo}
 }
 
-// pieces describes one checkpoint of a circuit: a list of pieces, whose packs are in the folder dir.
+// pieces describes the serialized state of one circuit in one checkpoint, as an ordered list of chunks. The files that hold the chunks (packs)
+// are in the folder dir.
 type pieces struct {
 	dir  string
 	list []piece
@@ -59,21 +60,22 @@ var gear = func() (table [256]uint64) {
 	return table
 }()
 
-// pieceWriter splits its input into pieces, and writes each piece that is not in known to a new pack.
-// It implements processors.Splicer.
+// pieceWriter splits a circuit's serialized state into content-defined chunks, called pieces. It writes each piece to one new file, called a
+// pack, unless the map known already has a piece with the same checksum. It implements processors.Splicer.
 type pieceWriter struct {
 	fs vfs.FS
-	// pieces is the new checkpoint so far, and previous is the folder with the packs that it may reuse.
+	// pieces lists the pieces of the new checkpoint so far. previous is the last checkpoint's folder of pack files, which may be reused. known
+	// has the reusable pieces and the newly written pieces, by checksum.
 	pieces
 	previous   string
 	known      map[[2]uint64]piece
-	pack       vfs.File // nil before the first new piece, and after finish
-	name       string   // of the new pack
-	size       int64    // of the new pack
+	pack       vfs.File // the new pack file; nil before the first new piece, and after finish
+	name       string   // the name of the new pack file
+	size       int64    // the size of the new pack file
 	unfinished []byte   // the bytes of the unfinished piece
 	hash       uint64
-	// syncsEarly makes the writer sync its pack as it goes, because each sync of the log also waits for all that is in the disk's write cache.
-	// It is set only while no view waits for the writer. synced is the pack's size at the last such sync.
+	// syncsEarly makes the writer sync its file at intervals, because each sync of the log also waits for all data in the disk's write cache.
+	// It is set only while no view waits for the writer. synced is the file's size at the last such sync.
 	syncsEarly bool
 	synced     int64
 }
@@ -140,8 +142,8 @@ func (w *pieceWriter) writeToPack(b []byte) (err error) {
 	return w.pack.SyncData()
 }
 
-// Store stores what write produces as pieces, without adding them to the checkpoint, and returns their checksums. Splice adds them later.
-// It implements processors.Splicer, as do Has and Splice.
+// Store saves the bytes that write produces, but does not add them to the checkpoint's list of pieces. It returns the checksums of their
+// pieces, with which Splice can add them to the list later. Store, Has and Splice implement processors.Splicer.
 func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, error) {
 	if err := w.endPiece(); err != nil {
 		return nil, err
@@ -163,7 +165,7 @@ func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, erro
 	return name, nil
 }
 
-// find returns the pieces that a result of Store refers to, or nil if any of them is not known. Such a result is a list of checksums.
+// find returns the pieces whose checksums are listed in name, which is a result of Store. It returns nil if any piece is no longer available.
 func (w *pieceWriter) find(name processors.Saved) (stored []piece) {
 	const sumBytes = 16
 	for ; len(name) >= sumBytes; name = name[sumBytes:] {
@@ -176,17 +178,17 @@ func (w *pieceWriter) find(name processors.Saved) (stored []piece) {
 	return stored
 }
 
-// Has reports whether all pieces of a result of Store are still available.
+// Has reports whether the bytes that an earlier call of Store has saved are still available for Splice.
 func (w *pieceWriter) Has(s processors.Saved) bool { return w.find(s) != nil }
 
-// Splice adds the pieces of a result of Store to the checkpoint, without writing them again.
+// Splice adds the bytes that an earlier call of Store has saved to the checkpoint, without writing them again.
 func (w *pieceWriter) Splice(s processors.Saved) error {
 	err := w.endPiece()
 	w.list = append(w.list, w.find(s)...)
 	return err
 }
 
-// countLiveBytes returns, for each pack, how many of its bytes the checkpoint uses.
+// countLiveBytes returns, for each pack file, how many of its bytes belong to pieces in p.list.
 func (p *pieces) countLiveBytes() map[string]int64 {
 	bytes, seen := map[string]int64{}, map[[2]uint64]bool{}
 	for _, one := range p.list {
@@ -198,9 +200,9 @@ func (p *pieces) countLiveBytes() map[string]int64 {
 	return bytes
 }
 
-// findReusable returns the pieces in the packs that are worth linking into the next checkpoint. A pack is worth it if at least half of its
-// bytes are in use, or if half of the bytes of all packs together are. The second rule exists because the saved copy of an operator's
-// partition must be stored again as a whole if it loses one piece.
+// findReusable returns the pieces that the next checkpoint can reuse by linking their pack files. A pack is reused if at least half of its
+// bytes are in use, or if at least half of the bytes of all packs together are in use. The second rule avoids dropping a pack needlessly: if
+// the saved copy of an operator's partition loses one piece, the whole partition must be serialized again.
 func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	known, live := map[[2]uint64]piece{}, p.countLiveBytes()
 	var maxLive, used, total int64
@@ -227,7 +229,8 @@ func (p *pieces) findReusable(fs vfs.FS) map[[2]uint64]piece {
 	return known
 }
 
-// beginNext returns the writer of the checkpoint that succeeds p, in the folder dir. It reuses packs of p where it can.
+// beginNext returns the writer for the circuit's next checkpoint after p, with its files in the folder dir. The writer reuses the files of p
+// where it can, except that it writes all pieces again every rewriteEvery checkpoints.
 func (p pieces) beginNext(fs vfs.FS, dir string) *pieceWriter {
 	if p.age >= rewriteEvery {
 		p = pieces{}
@@ -235,7 +238,7 @@ func (p pieces) beginNext(fs vfs.FS, dir string) *pieceWriter {
 	return &pieceWriter{fs: fs, pieces: pieces{dir: dir, age: p.age + 1}, previous: p.dir, known: p.findReusable(fs), name: rand.Text() + ".pack"}
 }
 
-// finish makes the new pack durable, and links the reused packs.
+// finish syncs the file with the new pieces, and links the previous checkpoint's files that hold reused pieces into the new folder.
 func (w *pieceWriter) finish() error {
 	err := w.endPiece()
 	if err == nil {
@@ -256,7 +259,7 @@ func (w *pieceWriter) finish() error {
 	return vfs.SyncDir(w.fs, w.dir)
 }
 
-// discard removes the new pack unless it is finished. w may be nil.
+// discard removes the file with the new pieces, unless finish has completed it. w may be nil.
 func (w *pieceWriter) discard() error {
 	if w == nil || w.pack == nil {
 		return nil

@@ -23,14 +23,14 @@ type Circuit struct {
 	Program *ivm.Program
 	// StateVersion grows whenever the state may have changed.
 	StateVersion int64
-	// Store has the evicted state, or is nil.
+	// Store has the state that was evicted from memory to disk, or is nil if there is none.
 	Store *lsm.Map
-	// Definitions are the outdated definitions that the program was compiled with.
+	// Definitions are the definitions of relations that the program was compiled with, and that the catalog has since replaced.
 	Definitions []*catalog.Relation
-	// Progress has the ivm.Progress.Times from which the state can be rebuilt without its file. It may be nil.
+	// Progress has the encoded event times (ivm.Progress.Times) from which the view's state can be rebuilt if its file is lost. It may be nil.
 	Progress []byte
-	// IsForOlderMembers asks for the plain serialized state, without the features of a processors.Splicer, because a cluster member that runs
-	// an earlier release may copy the checkpoint.
+	// IsForOlderMembers asks for the state in its plain serialized form, without references to parts that were saved in advance
+	// (processors.Splicer). It is set if a cluster member that runs an earlier release may copy the checkpoint.
 	IsForOlderMembers bool
 	// LargeFrom lets tests lower the size (minIndexedBytes) from which only the changed pieces of a state are written.
 	LargeFrom limit.Bytes
@@ -53,13 +53,14 @@ type Writer struct {
 		files       []*circuitFile
 		definitions map[string][]*catalog.Relation
 		progress    map[string][]byte
-		// room is how many more bytes of small states may wait in memory for Commit.
+		// room is how many more bytes of small serialized states may be buffered until Commit. Once it is negative, Add writes their files at
+		// once.
 		room int64
 	}
 }
 
-// NewWriter begins a checkpoint in the new temporary folder dir. previous is the last checkpoint, or nil. The Writer keeps small states in
-// memory until Commit, up to memory bytes in total, so that their views wait for no sync.
+// NewWriter begins a checkpoint in the new temporary folder dir. previous is the last checkpoint, or nil. The Writer buffers small states
+// until Commit, so that their views need not wait for a sync. The parameter memory limits that buffer, in bytes.
 func NewWriter(fs vfs.FS, dir string, previous *Checkpoint, memory int64) (*Writer, error) {
 	w := &Writer{fs: fs, dir: dir, previous: previous}
 	w.mu.images = map[*ivm.Program]*pieceWriter{}
@@ -76,7 +77,8 @@ func (w *Writer) newFile(c Circuit) *circuitFile {
 		previous: previous, unchanged: ok && previous.edition == c.StateVersion}
 }
 
-// NameOperators registers the partitioned operators of a circuit for SaveImages. They hold most of any large state.
+// NameOperators registers the operators of a circuit whose state is divided into partitions, so that SaveImages saves those partitions in
+// advance. Such operators hold most of any large state.
 func (w *Writer) NameOperators(c Circuit) {
 	f := w.newFile(c)
 	if f.unchanged || c.IsForOlderMembers || len(c.Program.Partitioned()) == 0 {
@@ -91,13 +93,13 @@ func (w *Writer) NameOperators(c Circuit) {
 	}
 }
 
-// SaveImages stores an image, which is a serialized copy, of each partition of the operators that NameOperators has registered, while their
-// circuits go on. Add then serializes only what the images lack.
+// SaveImages serializes each partition of the operators that NameOperators has registered, while their views keep running. Such a copy is
+// called an image. Add, for which the view must pause, then serializes only what the images lack.
 func (w *Writer) SaveImages(ctx context.Context) error {
 	for p, packs := range w.mu.operators {
-		// An image only saves time, so a panic while one is copied can be ignored: the partition is left without an image, and Add serializes
-		// it instead. If the panic recurs there, Add returns it as an error, which stops only that view. A view whose step has panicked
-		// meanwhile is not added at all.
+		// Saving a partition in advance only saves time, so a panic (an error with a stack) is ignored here, and Add serializes that partition
+		// instead. If the panic recurs there, Add returns it as an error, which stops only that view. A view whose step has panicked meanwhile
+		// is not added at all.
 		packs.syncsEarly = true
 		err := errs.Guard(func() error { return p.SaveImages(ctx, packs) })
 		packs.syncsEarly = false
@@ -113,7 +115,8 @@ func (w *Writer) SetStreams(now time.Time, streams ivm.Streams) {
 	w.now, w.streams = now.UnixMicro(), streams
 }
 
-// Add saves a circuit that is at the checkpoint's Position. After an error, which may come from a panic, the checkpoint lacks that circuit.
+// Add saves the state of a view that has reached the checkpoint's Position. It returns a panic as an error. After an error the checkpoint
+// lacks that view.
 func (w *Writer) Add(c Circuit) error {
 	f := w.newFile(c)
 	if !f.unchanged {
@@ -163,8 +166,8 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 		m.Files[name] = f.sum
 		c.files.Store(f.program, f.movedTo(w.fs.PathJoin(c.dir, name)))
 	}
-	// Remove what SaveImages has stored for a circuit that was replaced before its Add. It may contain the values of an erased key, which
-	// later checkpoints would keep on disk by linking the file.
+	// SaveImages may have saved state for a circuit that was replaced before Add was called for it. That state must be removed, because it may
+	// contain the values of an erased key, and later checkpoints would keep them on disk by linking the file.
 	for _, packs := range w.mu.images {
 		if err := packs.discard(); err != nil {
 			return nil, err
