@@ -18,18 +18,23 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// The column store takes one tick (the changes of a range of appends) at a time, so one slow change would hold up all relations. Divide
-// therefore moves slow changes out of their tick, and Start queues them as jobs, each of which runs a second Writer. A relation with such a
-// job is "behind": its readers wait, and its later changes become jobs too, until it has caught up. A job waits only for the earlier jobs
-// of its own relations. A table falls behind when the applier writes it to the heap in the background (apply/background.go), and catches up
-// here after the heap has. A stream falls behind with a large append or an erasure (streams.go).
+// The column store applies one tick (the changes of a range of appends) at a time, so one slow change would hold up all relations. Divide
+// therefore moves slow changes out of their tick, and Start queues them as background jobs, each of which runs a second Writer. A relation
+// with such a job is "behind": its readers wait, and its later changes become jobs too, until it has caught up. A job waits only for the
+// earlier jobs of its own relations.
+//
+// A table falls behind when the applier writes it to the heap in the background (apply/background.go), and its job here waits for that write.
+// A stream falls behind when it gets a large append, or when one of its keys is erased (streams.go).
 
-// DeferredChanges is a part of a tick that one job applies in the background: the tables or the streams of a slow append, or one relation that is behind.
+// DeferredChanges are the changes of a tick that one background job applies to the column store. They are the changes of the tables or streams
+// of a slow append, or the changes of one relation that still has earlier jobs.
 type DeferredChanges struct {
 	relations []delta.RelationID
-	// streams has an entry for each stream among relations.
+	// streams has an entry for each stream in the list relations. The entry advances the stream's watermark, and is nil if the stream has
+	// none.
 	streams map[delta.RelationID]*ivm.DeferredTick
-	// hasSlowStreams says that the job also does the tick's slow work on streams: it reads tick.Parts, and erases keys.
+	// hasSlowStreams says that this job does the tick's slow work on streams: it reads the rows that did not fit in memory (Tick.Parts), and
+	// removes the events of erased keys.
 	hasSlowStreams bool
 	// expirations remove the expired rows of the streams, after the tick's rows have been added.
 	expirations []columnar.RelationChange
@@ -38,11 +43,12 @@ type DeferredChanges struct {
 	columns     *columnar.Background
 }
 
-// Background returns the jobs after which the column store has all ticks so far.
+// Background returns the unfinished background jobs. Once they have ended, the column store has all changes of the ticks so far.
 func (c *Writer) Background() []*workers.Job { return c.queue.All() }
 
-// FindAwaited returns the jobs of the written relations, and of the relations that the catalog records redefine or erase keys from. Divide
-// may have to wait for these jobs in the tick of such a commit. Any goroutine may call it.
+// FindAwaited returns the background jobs that a commit should wait for, because Divide might otherwise stall on them in the commit's tick.
+// These are the jobs of the relations in written, and of the relations that the commit's catalog records redefine or erase keys from. Any
+// goroutine may call it.
 func (c *Writer) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {
 	return c.queue.Find(func(id delta.RelationID) bool {
 		return slices.Contains(written, id) || slices.ContainsFunc(records, func(r *catalog.Record) bool { return c.o.Catalog.Current().Changes(r, id) })
@@ -73,7 +79,7 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*DeferredChanges, 
 	return c.unstarted, nil
 }
 
-// addDeferred begins the empty DeferredChanges of a tick.
+// addDeferred creates an empty DeferredChanges for the tick t, and adds it to c.unstarted.
 func (c *Writer) addDeferred(t *tick.Tick) *DeferredChanges {
 	r := &DeferredChanges{bytes: tick.Overhead, streams: map[delta.RelationID]*ivm.DeferredTick{}}
 	r.tick = tick.Tick{From: t.From, To: t.To, IsLong: t.IsLong, Catalog: t.Catalog, Moment: t.Moment, Edits: map[delta.RelationID][]heap.Edit{},
@@ -82,9 +88,9 @@ func (c *Writer) addDeferred(t *tick.Tick) *DeferredChanges {
 	return r
 }
 
-// catchUp waits for the relations that a tick cannot leave to the background, and then ends the state "behind" of each relation that has no
-// job left. It also waits for a stream whose last job is a small one (Writer.lastSmallJob) and has begun, because under a steady load that stream
-// would otherwise never catch up.
+// catchUp removes from c.behind each relation whose background jobs have all ended, so that its changes are applied directly again. It first
+// waits for the jobs of a relation whose change in t cannot be applied in the background. It also waits for a stream whose last job is small
+// and already running, because under a steady load that stream would otherwise always have a job.
 func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 	for id := range c.behind {
 		job := c.queue.Last(id)
@@ -103,7 +109,8 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 	return nil
 }
 
-// needsAtOnce reports whether a tick changes a relation in a way that cannot be left to a job.
+// needsAtOnce reports whether a tick changes a relation in a way that no background job can apply. The relation's earlier jobs must then end
+// before the tick is applied.
 func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 	isThisRelation := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
 	if slices.ContainsFunc(t.Large, isThisRelation) {
@@ -115,8 +122,8 @@ func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isThisRelation(d.Before) })
 }
 
-// divideSlow moves the slow changes of streams and the applier's background job from a tick to new DeferredChanges, whose relations fall
-// behind. It returns the DeferredChanges of each of those relations.
+// divideSlow moves the slow work of a tick into new DeferredChanges: the large changes and erasures of streams, and the tables that the
+// applier writes in the background. It adds the affected relations to c.behind, and returns the DeferredChanges for each of them.
 func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*DeferredChanges {
 	byRelation := map[delta.RelationID]*DeferredChanges{}
 	var r *DeferredChanges
@@ -133,13 +140,16 @@ func (c *Writer) divideSlow(t *tick.Tick) map[delta.RelationID]*DeferredChanges 
 	if t.Deferred == nil {
 		return byRelation
 	}
-	if r == nil || !t.Deferred.Declared { // A declared stream becomes visible only when both stores have saved it.
+	// Streams and tables normally get separate jobs. A stream that is created over an existing topic shares the tables' job, because it may
+	// become visible only when both the heap and the column store have saved it.
+	if r == nil || !t.Deferred.Declared {
 		r = c.addDeferred(t)
 	}
 	r.tick.Deferred, t.Deferred = t.Deferred, nil
 	r.bytes += r.tick.Deferred.Bytes
 	for _, id := range r.tick.Deferred.Relations {
-		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream { // Of a stream, the applier has put off only what the heap stores.
+		// A stream is skipped, because the applier's job writes only what the heap stores for it, which the column store does not need.
+		if rel, _ := t.Catalog.ByID(id); rel.Kind != catalog.Stream {
 			c.behind[id], byRelation[id] = rel, r
 		}
 	}
@@ -181,7 +191,7 @@ func (c *Writer) move(t *tick.Tick, rel *catalog.Relation, r *DeferredChanges) {
 	}
 }
 
-// blockColumnReaders makes the column store's readers of the relations in r wait for it.
+// blockColumnReaders makes queries that read the relations of r from the column store wait until r has been applied.
 func (c *Writer) blockColumnReaders(r *DeferredChanges) {
 	tables, streams := map[delta.RelationID]*arrow.Schema{}, map[delta.RelationID]*arrow.Schema{}
 	for _, id := range r.relations {
@@ -197,7 +207,8 @@ func (c *Writer) blockColumnReaders(r *DeferredChanges) {
 // Relations returns the tables and streams that the DeferredChanges may change.
 func (r *DeferredChanges) Relations() []delta.RelationID { return r.relations }
 
-// End releases the DeferredChanges, and wakes the readers that wait for its relations. After a failure it is called instead of Start.
+// End releases r, and wakes the queries that wait for its relations. Start calls it when the job ends. If the caller fails before Start, it
+// must call End itself.
 func (r *DeferredChanges) End(failure error) {
 	if r.tick.Deferred != nil {
 		r.tick.Deferred.Release()
@@ -208,13 +219,14 @@ func (r *DeferredChanges) End(failure error) {
 	}
 }
 
-// Start applies DeferredChanges in the background, and then calls end.
+// Start queues a background job that applies r to the column store, and passes the changes to readers. It calls end with the job's result.
 func (c *Writer) Start(ctx context.Context, r *DeferredChanges, readers Readers, end func(error)) {
 	jobWriter := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted = nil
 	isSmall := r.tick.Deferred == nil && !r.hasSlowStreams && len(r.streams) > 0
 	keys := r.relations
-	if r.tick.Deferred != nil { // A checkpoint waits only for this queue, so this job stands in for the applier's job.
+	// A checkpoint waits only for the jobs in this queue. This job therefore also takes the keys of the applier's job, which it waits for.
+	if r.tick.Deferred != nil {
 		keys = slices.Concat(keys, r.tick.Deferred.Keys)
 	}
 	isLong := r.tick.IsLong && !isSmall || len(r.tick.Erasures) > 0
@@ -227,11 +239,13 @@ func (c *Writer) Start(ctx context.Context, r *DeferredChanges, readers Readers,
 	}
 }
 
-// Producers wait once 1/backpressureShare of the queue is full. The remainder is for the appends that have been admitted already, and for SQL.
+// The producers of a relation with background jobs are slowed down once 1/backpressureShare of the job queue's memory is used. The remainder
+// is for the appends that have been admitted already, and for SQL.
 const backpressureShare = 4
 
-// NeedsBackpressure reports whether a relation is behind, and so many changes wait in the background that more would soon hold up all relations. A
-// job of the applier's background is part of a job here, so this covers both queues. Any goroutine may call it.
+// NeedsBackpressure reports whether the producers of a relation should wait. They should if the relation has background jobs, and the job
+// queue is so full that more changes would soon hold up all relations. This covers the applier's queue too, because each of the applier's jobs
+// has a matching job here. Any goroutine may call it.
 func (c *Writer) NeedsBackpressure(id delta.RelationID) bool {
 	return c.queue.Waiting() > c.o.QueueBytes()/backpressureShare && c.queue.Last(id) != nil
 }
@@ -258,20 +272,21 @@ func (c *Writer) applyDeferred(ctx context.Context, r *DeferredChanges) error {
 	return c.o.IgnoreShortage(r.columns.Save())
 }
 
-// isDeclared reports whether the DeferredChanges has the first rows of a relation over an existing topic. A replay may not find the records of those
-// rows, so the rows must be saved before anybody reads them.
+// isDeclared reports whether r has the first rows of a relation that is created over an existing topic. Retention may remove the records of
+// those rows before a replay needs them, so the rows must be saved before anybody reads them.
 func (r *DeferredChanges) isDeclared() bool {
 	return r.tick.Deferred != nil && r.tick.Deferred.Declared
 }
 
-// A background job applies at most editsPerTurn edits at once, of about bytesPerTurn. They hold up the other ticks for a few milliseconds.
+// A background job applies at most editsPerTurn row changes, of about bytesPerTurn in total, in one write to the column store. Each write
+// holds up the other ticks for a few milliseconds.
 const (
 	editsPerTurn = 2048
 	bytesPerTurn = 2 << 20
 )
 
-// applyEditsInBackground does the work of applyPartOf in a background job: it applies the edits of tables a few at a time, and passes them to the
-// views.
+// applyEditsInBackground applies the row changes of tables to the column store from a background job, and then passes them on to the views. It
+// writes a few at a time, so that other ticks can use the store in between.
 func (c *Writer) applyEditsInBackground(ctx context.Context, part *tick.Tick) error {
 	for id, edits := range part.Edits {
 		rel, _ := part.Catalog.ByID(id)

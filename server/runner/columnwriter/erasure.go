@@ -14,11 +14,11 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// An erasure (erase_key) removes all data of one key. It reaches a table as ordinary deletions. The column store has no index of a stream's
-// keys, and so must search all its rows. That search runs as a background job where possible, so that only the stream's readers wait for it
-// (streams.go).
+// An erasure (the SQL function erase_key) removes all data of one key. For a table it arrives as ordinary deletions. This file removes the
+// key's events from a keyed stream in the column store, which has no index of the keys and so must search all rows of the stream. That search
+// runs as a background job where possible, so that only the stream's readers wait for it (streams.go).
 
-// listErasedStreams returns the streams from which a tick erases keys, some of them several times.
+// listErasedStreams returns the streams from which a tick erases keys. A stream may be listed several times.
 func listErasedStreams(t *tick.Tick) (list []*catalog.Relation) {
 	for erased := range catalog.KeysByRelation(t.Erasures) {
 		if rel, ok := t.Catalog.ByID(erased.ID); ok && rel.Events != nil {
@@ -45,8 +45,8 @@ func (c *Writer) eraseEvents(ctx context.Context, t *tick.Tick) error {
 // selectErased returns the Selection of a stream's events that have one of the erased keys.
 func (c *Writer) selectErased(t *tick.Tick, rel *catalog.Relation, keys catalog.ErasedKeys) columnar.Selection {
 	erased := rows.NewErasedEvents(rel, keys)
-	// An erasure names its key only by a digest. The heap's undo records have the key itself, which saves computing a digest for each
-	// event. A replay may lack them, so the error is ignored.
+	// The catalog record of an erasure has only a digest of the key. The heap's undo records have the key itself, and knowing it saves
+	// computing a digest for each event. A replay may lack those undo records, so the error is ignored.
 	_ = c.o.Tables.Changes(rel.ID, t.From, t.To, func(d heap.Difference) error {
 		erased.Meet(d.Key)
 		return nil

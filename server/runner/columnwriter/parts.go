@@ -13,12 +13,12 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// A tick, the changes of a range of appends, may be too large for memory. The applier then leaves the changes out of it, and this file
-// reads them back a part at a time: a table's from the heap's undo records, and a stream's from the log. Each part goes to the column
-// store, and is passed on to the views that read the relation.
+// A tick, the changes of a range of appends, may be too large for memory. The applier then leaves the changes out of the tick, and this file
+// reads them back a part at a time. It reads the changes of a table from the heap's undo records, and the rows of a stream from the log. Each
+// part goes to the column store, and is passed on to the views that read the relation.
 
-// applyParts applies the changes of a tick that is too large for memory to the column store and passes them on, one part
-// at a time. The last part of each table is left in t, and the caller applies it like any other tick.
+// applyParts applies a tick that is too large for memory to the column store, and passes its changes on to the views, one part at a time. It
+// leaves the last part of each table in t.Edits, which the caller applies like the changes of any other tick.
 func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	if err := c.applyTableParts(ctx, t, t.Tables); err != nil {
 		return err
@@ -32,12 +32,13 @@ func (c *Writer) applyParts(ctx context.Context, t *tick.Tick) error {
 	})
 }
 
-// applyTableParts applies the changes of the tables in t.Large, which it reads from the heap's undo records a part at a time. If tables is
-// nil, it takes a snapshot of its own.
+// applyTableParts applies the changes of the tables in t.Large, which it reads from the heap's undo records a part at a time. The parameter
+// tables is the heap snapshot to read from. If it is nil, applyTableParts takes a snapshot of its own.
 func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap.Snapshot) error {
 	if len(t.Large) == 0 {
 		return nil
 	}
+	// The undo records are read only once, so the heap's block cache must not grow until this function returns.
 	defer c.o.Tables.FreezeCacheSize()()
 	if tables == nil {
 		var err error
@@ -48,7 +49,7 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 	}
 	for _, rel := range t.Large {
 		if now, ok := t.Catalog.ByID(rel.ID); !ok || now != rel && now.Version != rel.Version {
-			continue // dropped by the same append
+			continue // The same append has dropped the table.
 		}
 		apply := func(edits []heap.Edit, last bool) error {
 			if last {
@@ -67,14 +68,14 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 // eachPart calls fn with the changes that a tick has made to a table, in parts that are never empty. Another goroutine
 // reads the next part meanwhile. fn may keep only the last part.
 func (c *Writer) eachPart(tables *heap.Snapshot, rel *catalog.Relation, t *tick.Tick, fn func(edits []heap.Edit, last bool) error) error {
-	var edits, spare []heap.Edit // The reader fills edits while fn has spare.
+	var edits, spare []heap.Edit // The reading goroutine fills edits while fn processes spare.
 	parts, stop := make(chan []heap.Edit), make(chan struct{})
 	rows, size := 0, 0
 	padding := tick.PaddingBytes(rel)
 	add := func(ch heap.Difference) error {
 		if rows >= tick.PartRows || size > c.o.PieceBytes()/2 { // Two parts are in memory at once.
 			select {
-			case parts <- edits: // once this send succeeds, fn has finished with spare
+			case parts <- edits: // Once this send succeeds, fn has finished with spare, which can then be reused.
 			case <-stop:
 				return context.Canceled
 			}
@@ -109,7 +110,8 @@ func (c *Writer) eachPart(tables *heap.Snapshot, rel *catalog.Relation, t *tick.
 	return fn(edits, true)
 }
 
-// readChanges calls fn with a tick's net changes of a table. A replay also gets the keys whose changes cancel out: see Writer.mayHaveParts.
+// readChanges calls fn with the net change of each row that a tick has changed in a table. In a replay it also includes the keys whose changes
+// cancel out, because a crash may have left an intermediate version of such a row in the column store.
 func (c *Writer) readChanges(tables *heap.Snapshot, id delta.RelationID, t *tick.Tick, fn func(heap.Difference) error) error {
 	if !c.mayHaveParts(t) {
 		fn = heap.OnlyChanged(fn)
@@ -120,12 +122,13 @@ func (c *Writer) readChanges(tables *heap.Snapshot, id delta.RelationID, t *tick
 	return tables.Writes(id, t.From, t.To, fn)
 }
 
-// mayHaveParts reports whether the column store may have some of a tick's changes of tables from before a crash. Any key that the tick's
-// appends wrote may then have any of its versions there, because the ticks of a replay end at other Positions.
+// mayHaveParts reports whether a tick is replayed, so that the column store may have some of its table changes from before a crash. The store
+// may then have any version of each row that the tick's appends wrote, because the original ticks may have ended at other Positions.
 func (c *Writer) mayHaveParts(t *tick.Tick) bool { return t.From.Less(c.replay.ReplayEnd) }
 
-// dropDeclared removes the parts that a crash has left of the streams which a tick declares over existing topics. The store would otherwise
-// resume by skipping as many rows as it has, which skips the wrong rows if a topic has lost its first records since.
+// dropDeclared handles a replayed tick that creates streams over existing topics. It removes the rows that a crash has left of those streams
+// in the column store. The store would otherwise resume by skipping as many rows as it has, which skips the wrong rows if a topic has lost its
+// first records since.
 func (c *Writer) dropDeclared(ctx context.Context, t *tick.Tick) error {
 	if !t.Declared || c.replay.ReplayEnd.Less(t.To) {
 		return nil
@@ -139,7 +142,8 @@ func (c *Writer) dropDeclared(ctx context.Context, t *tick.Tick) error {
 	return c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(t.To, drops...) })
 }
 
-// applyPartOf applies some changes of the tables in the tick t to the column store, passes them on, and releases them.
+// applyPartOf applies part, which holds some of the changes of the tick t, to the column store. It then passes those changes on to the views,
+// and releases part.
 func (c *Writer) applyPartOf(ctx context.Context, t, part *tick.Tick) error {
 	defer part.Release()
 	part.From, part.To, part.Catalog = t.From, t.To, t.Catalog

@@ -12,6 +12,9 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
+// This file replaces a table's copy in the column store with the table's rows from the heap, which is the row store. That happens when a
+// catalog record requests it, and when a starting server fills an empty column store.
+
 // rebuildsColumns reports whether a tick changes a table's Generation, which is the request to rebuild its copy in the
 // column store from the heap. The request is in the log, so a replay repeats a rebuild that a crash has interrupted.
 func rebuildsColumns(t *tick.Tick, rel *catalog.Relation) bool {
@@ -22,9 +25,9 @@ func asksForRebuild(d tick.Definition) bool {
 	return d.Before != nil && d.After != nil && d.After.Kind == catalog.Table && d.After.Generation != d.Before.Generation
 }
 
-// rebuildColumns rewrites, in the column store, each table for which rebuildsColumns holds, with its rows as of the end
-// of the tick. Under tick.ColumnsFromTables it rewrites all tables, once the replay has reached the Position of their
-// heap.
+// rebuildColumns rewrites tables in the column store from the heap, with their rows as of the end of the tick. It normally rewrites the tables
+// whose Generation the tick changes. If the server is filling an empty column store (tick.ColumnsFromTables), it rewrites all tables, in the
+// replayed tick that reaches the heap's Position.
 func (c *Writer) rebuildColumns(ctx context.Context, t *tick.Tick) error {
 	all := c.o.Rebuild == tick.ColumnsFromTables && !c.replay.TablesAt.Less(t.To)
 	if all && t.To != c.replay.TablesAt {

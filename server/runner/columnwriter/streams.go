@@ -12,22 +12,25 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// A stream is written by a background job if an append brings it so many rows that they come in parts (tick.Parts), or erases a key. The
-// stream is then "behind" (background.go). Its later rows, and all that concerns its watermark, go through the background too, until it has
-// caught up. While it has a job, this node does not decide that any of its rows expire, but carries out what a leader has decided.
+// This file writes streams to the column store in background jobs. A stream gets such a job if an append erases one of its keys, or brings so
+// many rows that they must be read in parts (Tick.Parts). The stream is then "behind" (background.go). Its later rows, and the updates of its
+// watermark, go through background jobs too, until it has caught up. While a stream has a job, this node does not itself decide to expire any
+// of the stream's rows, but it carries out the expirations that a leader has ordered.
 
 // IsBehind reports whether the column store lacks changes of a relation from the ticks before the one in progress.
 func (c *Writer) IsBehind(id delta.RelationID) bool {
 	return c.behind[id] != nil && c.queue.Last(id) != nil
 }
 
-// listSlowStreams returns the streams that a tick changes in parts or erases keys from.
+// listSlowStreams returns the streams whose changes in a tick take long: the tick erases keys from them, or brings them more rows than fit in
+// memory.
 func listSlowStreams(t *tick.Tick) []*catalog.Relation {
 	return append(listErasedStreams(t), t.InParts...)
 }
 
-// mayDeferStreams reports whether a tick has slow changes of streams that can be applied in the background. A replay would gain nothing,
-// because no client waits for a single append. The split of a shard needs the streams to be up to date.
+// mayDeferStreams reports whether a tick has slow changes of streams that a background job may apply. It returns false in a replay, which
+// would gain nothing because no client waits for a single append. It also returns false for the first tick after the split of a shard, which
+// needs the streams to be up to date.
 func (c *Writer) mayDeferStreams(t *tick.Tick) bool {
 	slow := listSlowStreams(t)
 	if len(slow) == 0 || !c.replay.ReplayEnd.Less(t.To) || t.From == c.o.Split.At {
@@ -69,7 +72,9 @@ func (c *Writer) applyStreamsInBackground(ctx context.Context, r *DeferredChange
 		return err
 	}
 	finish := r.columns.Finish
-	if r.isDeclared() { // Such a tick has one append, and its rows must not be visible before they are saved.
+	// This tick is one append that creates a relation over an existing topic. Its rows must not become visible before they are saved, so they
+	// are written without Finish.
+	if r.isDeclared() {
 		finish = r.columns.Apply
 	}
 	for id, progress := range r.streams {
@@ -96,7 +101,8 @@ func streamChange(t *tick.Tick, id delta.RelationID) columnar.RelationChange {
 	return columnar.RelationChange{Relation: id, Rows: rows, Appends: t.Appends[id], Time: t.Moment.Now.UnixMicro()}
 }
 
-// applyStreamParts gives each of a tick's Parts to note, writes it to the column store with apply, and passes it on.
+// applyStreamParts reads the stream rows that did not fit in the tick's memory (t.Parts). For each part it calls note, which tracks the
+// stream's watermark, then writes the part to the column store with apply, and passes it on to the views.
 func (c *Writer) applyStreamParts(ctx context.Context, t *tick.Tick, apply func(...columnar.RelationChange) error, note func(delta.RelationID, changes.Deltas)) error {
 	if t.Parts == nil {
 		return nil

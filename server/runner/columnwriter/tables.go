@@ -11,11 +11,15 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
+// A tick has the changes of tables as edits (heap.Edit), whose rows are encoded. This file converts edits for their two consumers. The views
+// get decoded deltas. The column store gets the encoded rows, and a function with which it decodes them later.
+
 // tableDecoder turns the edits of one version of a table into Arrow records.
 type tableDecoder struct {
-	// changes builds the deltas for circuits.
+	// changes builds the deltas that are passed on to the views.
 	changes *tick.Changes
-	// empty and decode are for the column store, which decodes rows when it needs them.
+	// empty is a record without rows, which gives the column store the table's schema. The store calls decode when it needs the encoded rows
+	// as columns.
 	empty  arrow.Record
 	decode columnar.Decoder
 }
@@ -40,7 +44,7 @@ func (c *Writer) decoderOf(rel *catalog.Relation) *tableDecoder {
 	return d
 }
 
-// decodeEdits adds to t.Deltas the edits of each table that a view reads.
+// decodeEdits decodes the row changes in t.Edits, and adds them to t.Deltas. It skips the tables that no view reads.
 func (c *Writer) decodeEdits(t *tick.Tick) error {
 	for id, edits := range t.Edits {
 		rel, ok := t.Catalog.ByID(id)
@@ -65,8 +69,8 @@ func addEdits(t *tick.Tick, c *tick.Changes, edits []heap.Edit) error {
 	return nil
 }
 
-// columnEdits returns the change that edits make to a table in the column store. exact says that the store has exactly the rows from before
-// the edits, so that a key without an old row needs no search.
+// columnEdits converts row changes of a table into a change for the column store. The parameter exact says that the store has exactly the rows
+// from before these changes, so that it need not search for an existing row when a key is inserted.
 func (c *Writer) columnEdits(rel *catalog.Relation, edits []heap.Edit, exact bool) columnar.RelationChange {
 	d := c.decoderOf(rel)
 	return columnar.RelationChange{Relation: rel.ID, Rows: d.empty, Keys: [][]byte{}, Decode: d.decode, Edits: func(yield func(columnar.Edit) bool) {

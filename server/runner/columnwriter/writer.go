@@ -16,11 +16,14 @@ import (
 type Readers interface {
 	// IsRead reports whether a view needs the changes that a relation has in the tick in progress.
 	IsRead(delta.RelationID) bool
-	// PassOn takes ownership of some of those changes. appends is the number of appends that brought them.
+	// PassOn hands some of a relation's changes to the views, and takes ownership of the deltas. The parameter appends is the number of
+	// appends that brought those changes.
 	PassOn(id delta.RelationID, deltas changes.Deltas, appends int) error
 }
 
-// Writer applies ticks in their order. It is not safe for concurrent use.
+// Writer applies ticks to the column store, in their order, and passes their changes on to the views. For each tick the caller first calls
+// Divide, which takes out the slow changes, then Apply for the rest, and Start to apply the slow changes in the background. A Writer is not
+// safe for concurrent use.
 type Writer struct {
 	o        *tick.Options
 	replay   tick.Replay
@@ -35,18 +38,21 @@ type Writer struct {
 	background *columnar.Background
 	// unstarted are the DeferredChanges that Divide has returned and Start has not queued yet.
 	unstarted []*DeferredChanges
-	// lastSmallJob has, for a stream, its latest job without a large change, which takes about as long as a tick.
+	// lastSmallJob has, for each stream with background jobs, its latest job that has no large change. Such a job takes about as long as an
+	// ordinary tick, so catchUp may wait for it.
 	lastSmallJob map[delta.RelationID]*workers.Job
 }
 
-// New returns a writer of o.Columnar. It gives tracker the rows of streams that come in parts or are applied in the background.
+// New returns a Writer for the column store o.Columnar. The function tracker returns the tracker of the streams' watermarks. The Writer gives
+// that tracker the rows of streams that it reads in parts or applies in the background.
 func New(o *tick.Options, replay tick.Replay, readers Readers, tracker func() *ivm.StreamTracker) *Writer {
 	return &Writer{o: o, replay: replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, tracker: tracker,
 		lastSmallJob: map[delta.RelationID]*workers.Job{}, behind: map[delta.RelationID]*catalog.Relation{}, queue: workers.NewQueue[delta.RelationID](o.QueueBytes())}
 }
 
-// Apply applies the changes of a tick's tables and streams to the column store, and passes them on. The expirations come last, because
-// other members may have received this tick's rows in an earlier tick.
+// Apply applies the changes of a tick's tables and streams to the column store, and passes them on to the views. It removes the expired rows
+// after it has added the tick's rows. Other members of a cluster may have added the same rows in an earlier tick, and all members must expire
+// the same rows.
 func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar.RelationChange) error {
 	for _, d := range t.Changed {
 		if d.Before != nil {
@@ -101,7 +107,7 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChang
 	return cs
 }
 
-// passOn passes on the changes of a tick, or of a part of it, that views read.
+// passOn hands the changes of a tick, or of a part of a tick, to the views. It skips the relations that no view reads.
 func (c *Writer) passOn(t *tick.Tick) error {
 	if err := c.decodeEdits(t); err != nil {
 		return err
