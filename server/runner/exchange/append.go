@@ -11,9 +11,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// appendPart copies the new rows of an append-only part (the internal view that each shard computes) to the table of partial results, and
-// then its watermarks. The view that combines the shards' results treats each insert as an event, so no row may be copied twice. The view's
-// Progress therefore records how far the rows are copied, for any later writer and any number of shards.
+// This file copies the shards' results of a view whose first stage only adds rows. It copies each row once, and never compares stored rows.
+
+// appendPart copies the new rows of an append-only part (an internal view that each shard computes) to the table of partial results, and then
+// the part's watermarks. The view that combines the shards' results treats each insert as an event, so no row may be copied twice. The view's
+// stored Progress therefore records the Position up to which rows have been copied, which stays valid after a failover or a change in the
+// number of shards. before is that stored Progress, and appendPart updates the new Progress in now.
 func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before version.Progress, now *version.Progress) error {
 	v, id := c.survey.Version, int64(part.ID)
 	if v.At.Less(before.Copied) {
@@ -26,7 +29,9 @@ func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before 
 		now.Copied = v.At
 		return c.put(partialRow{table: c.partials, part: id, key: binary.BigEndian.AppendUint64(prefix, count), row: change.After})
 	})
-	if errs.Is(err, errs.NotFound) { // no later attempt could read the rows either, so the view must not hold up the others
+	// The shard no longer has those changes, so no retry could read them. A Corrupt error stops only this view, whereas a NotFound error would
+	// be retried and hold up the other views.
+	if errs.Is(err, errs.NotFound) {
 		return errs.New(errs.Corrupt, "a shard does not know its rows since position %v: %v", before.Copied, err)
 	}
 	if err == nil && part.Expires() {

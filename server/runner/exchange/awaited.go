@@ -8,11 +8,13 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Only committed records of a sharded stream reach the log, so the shards would mistake a partition with an open transaction for an idle
-// one, and move the watermark past its records. The node that writes the log therefore asks the Kafka cluster which partitions have such
-// records. Its announcements of watermarks are in the log, so a replay need not ask.
+// Only the committed records of a sharded stream reach the log. The shards would therefore take a partition with an open Kafka transaction for
+// an idle partition, and move the watermark past the transaction's records. To prevent that, the node that writes the log asks the Kafka
+// cluster which partitions have records that are not in the log yet. These partitions are called awaited. The resulting watermarks are written
+// to the log, so a replay need not ask the cluster.
 
-// awaitingLog is a log over a Kafka cluster: see external.Log.UpdateAwaited.
+// awaitingLog is a log in an external Kafka cluster, which can tell which partitions have records that have not reached the log yet. See
+// external.Log.UpdateAwaited.
 type awaitingLog interface {
 	UpdateAwaited(ctx context.Context, topics []log.TopicID, awaited map[log.Partition]int64, committed bool) (arrived bool, _ error)
 }
@@ -21,14 +23,15 @@ type awaitingLog interface {
 type awaitedPartitions struct {
 	offsets map[log.Partition]int64
 	askedAt time.Time
-	// hasArrived says that awaited records have arrived, so the shards must next be asked at a new Position (a shared cut) that includes
-	// them.
+	// hasArrived says that some of the missing records have reached the log. The shards must then be queried at a new Position that includes
+	// those records.
 	hasArrived bool
-	// hasEarlier says that the cluster has been asked once for the records that were produced while there was no writer.
+	// hasEarlier says that the Kafka cluster has been asked once for the committed records that were produced while no node wrote the log.
 	hasEarlier bool
 }
 
-// updateAwaited refreshes e.awaited before the exchange asks the shards for their state.
+// updateAwaited refreshes e.awaited, the partitions whose records have yet to reach the log. If such records have arrived, it appends a shared
+// cut, so that the shards next report their state at a Position that includes those records.
 func (e *exchange) updateAwaited(ctx context.Context) error {
 	a := &e.awaited
 	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.askedAt) >= timeAdvanceInterval {
@@ -44,7 +47,7 @@ func (e *exchange) updateAwaited(ctx context.Context) error {
 	return err
 }
 
-// ask updates the offsets from the cluster. It returns no error, because an unresponsive broker must not stop all windows.
+// ask updates a.offsets from the Kafka cluster. It returns no error, because an unresponsive broker must not keep all windows from closing.
 func (a *awaitedPartitions) ask(ctx context.Context, l awaitingLog, topics []log.TopicID) {
 	var arrived bool
 	var err error
@@ -65,7 +68,7 @@ func findWatermarked(snap *catalog.Snapshot) (topics []log.TopicID) {
 	return topics
 }
 
-// has reports whether a partition of a stream is awaited.
+// has reports whether a partition of a stream has records that have not reached the log yet.
 func (a *awaitedPartitions) has(stream *catalog.Relation, partition int32) bool {
 	_, ok := a.offsets[log.Partition{Topic: stream.Topic, Index: partition}]
 	return ok

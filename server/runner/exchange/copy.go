@@ -19,13 +19,14 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file commits the shards' results to the log. A part is an internal view that each shard computes from its own partitions. A copier
-// reads the changes of a view's parts from the shards, as of the shared cut of a survey (survey.go), and writes them to the tables of
-// partial results in one transaction. The same transaction stores the view's Progress, which says how far it has been copied.
+// This file commits the shards' results of views to the log. A part is an internal view that each shard computes from its own partitions. A
+// survey (survey.go) holds a snapshot open in every shard, all at one Position. A copier reads the changes of a view's parts from those
+// snapshots, and writes them to the tables of partial results in one transaction. The same transaction stores the view's Progress, which says
+// how far the view has been copied.
 
-// copyViews brings the partial results of some groups of views up to the Position at which s has asked the shards, in one transaction. If
-// that fails, it copies each view in its own transaction, so that a view whose rows the log refuses fails alone. through has, by
-// version.ProgressPart, the Position up to which each view's partial results reflect its input.
+// copyViews copies the shards' partial results for the views in groups, as of the Position of s, in one transaction. If that fails with an
+// error that is not transient, it copies each view in a transaction of its own, so that a view whose rows the log refuses fails alone. The map
+// through has the Position up to which each view's partial results reflect its input. Its key is version.ProgressPart of the view.
 func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, through map[int64]log.Position) error {
 	partials, ok := s.Version.Catalog.Partials()
 	if !ok {
@@ -46,7 +47,8 @@ func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, thr
 		err := commit(all[i : i+1])
 		if err != nil && !isTransient(err) {
 			e.refused[version.ProgressPart(view)] = newRefusal(err)
-			err = commit(all[i : i+1]) // This commit has no rows, and stores the refusal in the view's Progress.
+			// The second attempt skips the view's rows, and stores only the reason for the failure in the view's Progress.
+			err = commit(all[i : i+1])
 		}
 		if err != nil {
 			return err
@@ -75,14 +77,15 @@ func isTransient(err error) bool {
 		slices.Contains([]errs.Kind{errs.Unavailable, errs.Canceled, errs.Unknown, errs.NotFound}, errs.KindOf(err))
 }
 
-// copier is one transaction of the exchange. Nothing else writes the tables, so it takes no locks.
+// copier copies the shards' partial results of views into the tables of partial results, in one transaction. The transaction takes no row
+// locks, because nothing else writes those tables.
 type copier struct {
 	*exchange
 	survey   *survey
 	partials *catalog.Relation
 	through  map[int64]log.Position
 	tx       *txn.Tx
-	parts    []delta.RelationID // the parts that the transaction has copied
+	parts    []delta.RelationID // the shards' internal views whose rows the transaction has copied
 	// key and values are buffers that put reuses. The transaction keeps no reference to them.
 	key    []byte
 	values row.Row
@@ -105,14 +108,17 @@ func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
 	for _, id := range c.parts {
 		if err == nil {
 			c.copiedAt[id] = c.survey.Version.At
-		} else if !errors.Is(err, log.ErrTooLarge) { // the commit may have taken effect
+		} else if !errors.Is(err, log.ErrTooLarge) {
+			// The commit may have taken effect despite the error. Without an entry in copiedAt, the next copy compares all rows instead of
+			// copying the changes since a Position that may be wrong.
 			delete(c.copiedAt, id)
 		}
 	}
 	return err
 }
 
-// copyView copies the shards' partial results of one view, unless a shard cannot compute them, and updates the view's Progress.
+// copyView copies the shards' partial results of one view, and updates the view's stored Progress. It copies no rows if a shard cannot compute
+// them, or if the log has recently refused them, and stores that reason in the Progress instead.
 func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	snap, id := c.survey.Version.Catalog, version.ProgressPart(view)
 	before, err := version.ProgressOf(snap, c.Tables, view)
@@ -139,7 +145,8 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 	if view.Repartitioned() && c.tx.Count() > written {
 		now.Copied = c.survey.Version.At
 	}
-	// Through advances only if the view has had input since, so that an idle exchange writes nothing.
+	// Through, the Position up to which the view reflects its input, advances only if the view has had input after it. An idle database would
+	// otherwise write a new Progress in every round.
 	if before.Through.Less(c.through[id]) && before.Through.Less(dist.LastInput(c.Log, c.Catalog.Current(), view)) {
 		now.Through = c.through[id]
 	}

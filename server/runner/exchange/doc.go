@@ -1,17 +1,17 @@
-// Package exchange carries the shards' partial results of views into the log. It runs on the writer, the one node of a sharded database
-// that writes the log.
+// Package exchange commits the shards' partial results of views to the log. It runs on the writer, the one node of a sharded database that
+// writes the log.
 //
-// A view over sharded streams has two stages. The first consists of parts, which each shard computes from its own partitions. The second
-// combines the rows of the parts from tables of partial results.
+// A view over sharded streams has two stages. The first consists of internal views, called parts, which each shard computes from its own
+// partitions. The parts' rows are stored in tables of partial results, and the second stage combines the rows of those tables.
 //
-// In each round the exchange asks one replica of each shard for the state of its views at one shared cut, a Position at which all nodes
-// have a version. It announces the watermarks that follow from all partitions together (survey.go). It then commits the changes of the
-// parts to the tables of partial results, with each view's progress (copy.go). A node computes the second stage from its own rows of those
-// tables, so a replay needs no other node. A view that is slow to reach a cut is exchanged at that cut in a later round, together with its
-// group (groups.go), and the other views continue meanwhile.
+// The package works in rounds. A round asks one replica of each shard for the state of its views at one shared cut, which is a Position at
+// which all nodes have a snapshot. It announces in the log the watermarks that follow from all partitions together (survey.go). It then
+// commits the changes of the parts to the tables of partial results, with each view's progress (copy.go). A node computes the second stage
+// from its own rows of those tables, so a replay needs no other node. If a view is slow to reach a cut, a later round commits its results as
+// of that cut, together with those of related views (groups.go). The other views continue meanwhile.
 //
-// The package keeps nothing that a failover could lose. A new writer compares all rows of each part with its table (part.go), and resumes
-// an append-only part from the Position that the table records for it (append.go).
+// The package keeps nothing that a failover could lose. A new writer compares all rows of each part with the stored rows (part.go), and
+// resumes an append-only part from the Position that is stored with its rows (append.go).
 //
 // It deliberately knows no query. sql/dist/DESIGN.md says how a view is divided.
 package exchange

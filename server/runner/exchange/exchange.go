@@ -21,29 +21,30 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file has the exchange's loop, which runs on the node that writes the log. Each iteration is a round. It asks the shards about their
-// views at one shared cut, a Position at which all nodes have a version, announces the watermarks that have moved, and commits the shards'
-// partial results to the log. The state of such an inquiry is a survey (survey.go). A part is an internal view that each shard computes
-// from its own partitions.
+// This file has the loop that commits the shards' partial results of views to the log. It runs on the node that writes the log, and each
+// iteration is called a round. A round asks the shards about their views at one shared cut, which is a Position at which all nodes have a
+// snapshot. It announces the watermarks that have moved, and commits the partial results. A survey (survey.go) keeps the shards' snapshots of
+// one cut open for that purpose. A part is an internal view that each shard computes from its own partitions.
 
 const (
-	// pollInterval is how often an idle exchange checks whether a view needs it, and how long it pauses after a failed round.
+	// pollInterval is how often Run checks the catalog while no view needs the shards' results, and how long it pauses after a failed round.
 	pollInterval = 200 * time.Millisecond
-	// timeAdvanceInterval is how often a cut is appended to advance the log's time while a watermark waits for an idle partition.
+	// timeAdvanceInterval is how often a record is appended to advance the log's time while a watermark waits for an idle partition to time
+	// out.
 	timeAdvanceInterval = 500 * time.Millisecond
-	// The pause after a round grows by rowPause for each row written, up to maxPause. Every node must apply each exchanged row, so an
-	// aggregate group that changes all the time is sent less often.
+	// Run pauses after each round for minPause plus rowPause for each row written, up to maxPause. Every node must apply each written row, so
+	// under load the longer pause lets several changes of an aggregate group be sent as one.
 	minPause, rowPause, maxPause = 20 * time.Millisecond, 200 * time.Microsecond, 3 * time.Second
-	// A large row counts once more for each rowBytes.
+	// For the length of that pause, a row counts as one more row for each rowBytes of its size.
 	rowBytes = 1 << 10
 	// retryEvery is how long the rounds skip a view whose rows the log has refused.
 	retryEvery = 3 * time.Second
-	// slowAfter is the lag at which a round continues without a view, and how often the exchange then checks whether the view has caught
-	// up.
+	// slowAfter is how far a view may lag in a shard before a round continues without it. It is also the interval at which later rounds check
+	// whether that view has caught up.
 	slowAfter = 100 * time.Millisecond
 )
 
-// Options are the components of the writer that the exchange uses. Log and Sequencer belong to the writer's current term.
+// Options are the components that Run uses on the node that writes the log. Log and Sequencer belong to that node's current leadership term.
 type Options struct {
 	Log       log.Log
 	Sequencer *txn.Sequencer
@@ -55,12 +56,14 @@ type Options struct {
 	Feed   *feed.Feed
 	Tally  func() *spill.Tally
 	Clock  clock.Clock
-	// Exempt returns the views that are too slow to end a step at each shared cut that the exchange appends. Each cut lists them as exempt.
+	// Exempt returns the slow views that the nodes need not compute at each shared cut, which is a Position at which all nodes otherwise
+	// compute their views. Run lists them in each cut that it appends (tick.Orders.Exempt).
 	Exempt func() []delta.RelationID
 	// Failed is called after each round with its error, or with nil if it succeeded.
 	Failed func(error)
 }
 
+// exchange is the state that Run keeps from one round to the next. All of it can be lost in a failover.
 type exchange struct {
 	Options
 	// copiedAt has, for each internal view that the shards compute, the Position at which its rows were last copied to the table of partial
@@ -69,31 +72,32 @@ type exchange struct {
 	shards   int
 	// refused has the views whose rows the log has recently refused, by version.ProgressPart.
 	refused map[int64]refusal
-	// cleanedCatalog is the last catalog for which removeDropped found nothing to delete. It does not search again until the catalog changes.
+	// cleanedCatalog is the last catalog for which removeDropped found no rows of dropped views. removeDropped does not search again until the
+	// catalog changes.
 	cleanedCatalog *catalog.Snapshot
-	// at is the Position at which the shards were last asked.
-	// rowsWritten counts the rows that the last round has written, which determine the pause before the next round.
-	// waitsForTime says that the passing of time alone may move a watermark.
+	// at is the Position at which the shards were last asked about their views. rowsWritten counts the rows that the last round has written,
+	// which determine the pause before the next round. waitsForTime says that the passing of time alone may move a watermark.
 	at           log.Position
 	rowsWritten  int
 	waitsForTime bool
 	awaited      awaitedPartitions
-	// quietSince is when awaitNextCut has last found or appended a cut.
+	// quietSince is the time at which awaitNextCut last saw or appended a new Position at which the shards can be read.
 	quietSince time.Time
-	// groups is the result of findGroups for groupedCatalog.
+	// groups caches the sets of views whose results are committed together. findGroups has computed them from groupedCatalog.
 	groups         []group
 	groupedCatalog *catalog.Snapshot
-	// pendingSurveys are the earlier shared cuts that the shards keep open because a slow view has yet to be exchanged there.
+	// pendingSurveys are the snapshots at earlier Positions that the shards keep open, because a slow view's results have yet to be copied as
+	// of those Positions.
 	pendingSurveys []*survey
 }
 
-// Run exchanges until ctx ends.
+// Run commits the shards' partial results and watermarks of views to the log, in rounds, until ctx ends.
 func Run(ctx context.Context, o Options) error {
 	e := &exchange{Options: o, copiedAt: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
 	e.awaited.offsets = map[log.Partition]int64{}
 	defer e.releasePendingSurveys()
 	var snap *catalog.Snapshot
-	needed := false // Some view of snap needs the shards' partial results or watermarks.
+	needed := false // needed says that some view in snap needs the shards' partial results or watermarks.
 	for ctx.Err() == nil {
 		if now := o.Catalog.Current(); now != snap {
 			snap = now
@@ -123,8 +127,8 @@ func Run(ctx context.Context, o Options) error {
 	return nil
 }
 
-// awaitNextCut returns when there is a shared cut (a Position at which all nodes have a version) after e.at, or when it is time to check the
-// slow views. It appends a cut itself if a watermark waits for time to pass.
+// awaitNextCut waits for a shared cut (a Position at which all nodes have a snapshot) after e.at. It returns earlier if it is time to check
+// the slow views. It appends a cut itself if a watermark waits for time to pass.
 func (e *exchange) awaitNextCut(ctx context.Context) {
 	timeout := timeAdvanceInterval
 	if len(e.pendingSurveys) > 0 {
@@ -136,13 +140,13 @@ func (e *exchange) awaitNextCut(ctx context.Context) {
 		timedOut := waitCtx.Err() != nil
 		cancel()
 		if err == nil {
-			_ = held.Release() // nothing is written through it
+			_ = held.Release() // The snapshot was never used, so the error does not matter.
 			e.quietSince = time.Now()
 			return
 		}
 		mustAdvanceTime := e.waitsForTime && time.Since(e.quietSince) >= timeAdvanceInterval
 		if mustAdvanceTime || !timedOut {
-			if at, err := e.appendCut(ctx, nil); err == nil { // the next round reports a failing log
+			if at, err := e.appendCut(ctx, nil); err == nil { // If the log is failing, the next round reports that.
 				e.at, e.quietSince = at, time.Now()
 			}
 			return
@@ -157,7 +161,8 @@ func (e *exchange) appendCut(ctx context.Context, announcements []ivm.Announceme
 	return AppendCut(ctx, e.Log, e.Clock.Now(), tick.Orders{Announcements: announcements, Exempt: e.Exempt()})
 }
 
-// AppendCut appends a shared cut, and waits until it is durable.
+// AppendCut appends a shared cut, a record at whose Position all nodes compute their views and carry out the orders. It waits until the record
+// is durable, and returns its Position.
 func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders) (at log.Position, err error) {
 	ticket, err := orders.Submit(ctx, l, now)
 	if err != nil {
@@ -167,8 +172,8 @@ func AppendCut(ctx context.Context, l log.Log, now time.Time, orders tick.Orders
 	return ticket.Position, err
 }
 
-// runRound commits the shards' partial results once: first of the slow views that have reached the earlier shared cuts kept for them, and then
-// of all other views at the newest cut.
+// runRound commits the shards' partial results once. It first handles the slow views that earlier rounds have left unfinished, each at the
+// Position of that earlier round. It then handles all other views, at the newest Position that all nodes can read.
 func (e *exchange) runRound(ctx context.Context) error {
 	e.rowsWritten, e.waitsForTime = 0, false
 	if err := e.updateAwaited(ctx); err != nil {
@@ -188,7 +193,7 @@ func (e *exchange) runRound(ctx context.Context) error {
 	return e.advance(ctx, s, slowAfter)
 }
 
-// releasePendingSurveys releases the surveys that wait for slow views.
+// releasePendingSurveys releases the snapshots that the shards keep open for slow views.
 func (e *exchange) releasePendingSurveys() {
 	for _, s := range e.pendingSurveys {
 		s.Release()

@@ -10,16 +10,16 @@ import (
 // A view over sharded streams is exchanged: each shard computes a partial result, and the node that writes the log commits those results. A
 // slow view may be exchanged later than the others. This file finds the views that must nevertheless be exchanged together.
 
-// group is a set of views that have their shards' partial results committed at the same Positions, so that a reader of several never sees
-// an event in only some of them.
+// group is a set of views whose partial results from the shards are committed at the same Positions. A query that reads several of these views
+// therefore never sees an event in only some of them.
 type group []delta.RelationID
 
 func (g group) overlaps(other group) bool {
 	return slices.ContainsFunc(g, func(id delta.RelationID) bool { return slices.Contains(other, id) })
 }
 
-// findGroups divides the views that the shards maintain into groups. Exchanged views are in one group if they have a sharded source or a
-// reader in common.
+// findGroups divides the views that the shards maintain into groups whose partial results must be committed together. Two such views are in
+// one group if they read the same sharded relation, or if some view reads both.
 func findGroups(snap *catalog.Snapshot) (groups []group) {
 	joined := map[delta.RelationID]delta.RelationID{} // a union-find forest: each relation's parent, or 0 for a root
 	root := func(id delta.RelationID) delta.RelationID {
@@ -65,7 +65,7 @@ func findViews(snap *catalog.Snapshot, groups ...group) (views []*catalog.Relati
 	return views
 }
 
-// findInShards returns the relations that the shards maintain for some groups, in the order of their ids.
+// findInShards returns the sorted ids of the relations that each shard computes for the views in the given groups.
 func findInShards(snap *catalog.Snapshot, groups ...group) (ids []delta.RelationID) {
 	for _, view := range findViews(snap, groups...) {
 		for _, rel := range snap.InShards(view) {

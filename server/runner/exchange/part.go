@@ -17,11 +17,12 @@ import (
 )
 
 // A part is an internal view that each shard computes from its own partitions. This file keeps a table of partial results equal to the rows
-// that a part has in all shards. It normally copies the changes since the last copy. A writer that does not know that Position compares all
-// rows instead.
+// that a part has in all shards. It normally copies the changes since the last copy. If this node does not know the Position of that copy, as
+// after a failover, it compares all rows instead.
 
-// copyPart writes the changes of a part since its last copy. If this writer has not copied the part yet, it compares all rows instead.
-// committed is the view's stored Progress.
+// copyPart writes the changes of a part (an internal view that each shard computes) to the table of partial results. It writes the changes
+// since the last copy, or compares all rows if this node has not copied the part yet. committed is the stored Progress of the view that the
+// part belongs to.
 func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined catalog.ViewPart, committed version.Progress) error {
 	c.parts = append(c.parts, part.ID)
 	to := destination{table: c.survey.Version.Catalog.TableOf(defined), part: defined}
@@ -36,11 +37,11 @@ func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined c
 	return err
 }
 
-// readPart calls fn with each shard's changes of a part after the Position from, each with its value for the table's column "key". Both
-// arguments are valid only during the call.
+// readPart calls fn with each change that the shards have made to the internal view part after the Position from. The argument key is the
+// changed row's value for the column "key" of the table of partial results. Both arguments are valid only during the call.
 func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.Position, fn func(key []byte, change feed.ShardChange) error) (err error) {
 	shards := c.survey.Size()
-	if part.Spread == nil { // Every shard has all rows of such a part.
+	if part.Spread == nil { // This part reads no sharded relation, so every shard has all its rows.
 		shards = min(shards, 1)
 	}
 	var key []byte
@@ -53,14 +54,15 @@ func (c *copier) readPart(ctx context.Context, part *catalog.Relation, from log.
 	return err
 }
 
-// destination says where the rows of a part are stored.
+// destination says in which table of partial results the rows of a shard's internal view (a part) are stored.
 type destination struct {
 	table   *catalog.Relation
 	part    catalog.ViewPart
 	scratch row.Row
 }
 
-// makeRow returns the table's row for an encoded row of the part.
+// makeRow wraps an encoded row that a shard has computed as a row of the table of partial results. If that table is sharded, it computes the
+// row's partition from the shard key.
 func (d *destination) makeRow(key, encoded []byte) (p partialRow, err error) {
 	p = partialRow{table: d.table, part: int64(d.part.ID), key: key, row: encoded}
 	if d.part.ShardKey == nil {
@@ -74,8 +76,8 @@ func (d *destination) makeRow(key, encoded []byte) (p partialRow, err error) {
 	return p, nil
 }
 
-// putChange writes the change of one row. If the row's shard key has changed, that may be a delete in one partition and an insert in
-// another.
+// putChange writes the change of one row to the table of partial results. If the row's shard key has changed, the change may become a delete
+// in one partition and an insert in another.
 func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange) (err error) {
 	var before, after partialRow
 	if len(change.After) > 0 {
@@ -98,7 +100,8 @@ func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange)
 	return c.remove(before)
 }
 
-// comparePart writes the difference between the rows of a part and those that its table has.
+// comparePart reads all rows that the shards have for the internal view part, compares them with the rows in the table of partial results, and
+// writes the difference.
 func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *destination, committed version.Progress) error {
 	if to.part.ShardKey != nil {
 		if err := c.checkCutHas(part, committed); err != nil {
@@ -129,8 +132,8 @@ func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *de
 	return c.putDifference(partialRow{table: to.table, part: id}, difference.Each)
 }
 
-// checkCutHas fails if the last commit of a part's rows is newer than the shared cut at which the shards are read. comparePart would then
-// compare with stored rows that are out of date.
+// checkCutHas fails if a part's rows were last committed after the Position at which the shards are being read. The shards' snapshots then
+// lack that commit, so comparePart would compare with stored rows that are out of date.
 func (c *copier) checkCutHas(part *catalog.Relation, committed version.Progress) error {
 	v := c.survey.Version
 	then, err := version.ProgressOf(v.Catalog, v.Tables, part)
@@ -140,7 +143,8 @@ func (c *copier) checkCutHas(part *catalog.Relation, committed version.Progress)
 	return err
 }
 
-// appendEntry encodes a row of one part so that the rows with one primary key are adjacent in sorted order.
+// appendEntry appends an encoding of p that begins with its key and partition. Sorting the encodings thus puts the old and the new row of each
+// primary key next to each other.
 func appendEntry(entry []byte, p partialRow) []byte {
 	entry = binary.AppendUvarint(entry, uint64(len(p.key)))
 	entry = append(entry, p.key...)
@@ -149,8 +153,9 @@ func appendEntry(entry []byte, p partialRow) []byte {
 	return append(entry, p.row...)
 }
 
-// putDifference writes the new rows among the sorted entries of a part, and deletes the old rows that none of them replaces. An entry
-// with a positive sum is a new row, and one with a negative sum is an old row. of supplies the table and the part.
+// putDifference writes the result of comparePart. The function each yields sorted encodings from appendEntry. An entry with a positive sum is
+// a new row, which is written. An entry with a negative sum is a stored row, which is deleted unless a new row has the same primary key. The
+// parameter of supplies the table and the part's id for all these rows.
 func (c *copier) putDifference(of partialRow, each func(func(entry []byte, sum int64) error) error) error {
 	// pending is the row for the current key. It is written after the last entry of that key.
 	var pending *partialRow

@@ -30,9 +30,9 @@ type partialRow struct {
 // keyBytes is the length of the prefix of a row's key that appendKey keeps as it is.
 const keyBytes = 32
 
-// appendKey appends the value of the table's column "key". It consists of the row's key, with a hash in place of the end of a long key; the
-// shard; and the row's number among equal rows. It preserves the order of the aggregate groups, so new time buckets go to the end of the
-// table.
+// appendKey appends the value that a shard's row has in the column "key" of the table of partial results. The value has three fields: the
+// row's key, the shard's number, and the row's number among equal rows. The bytes of a long key after keyBytes are replaced by a hash. The
+// encoding preserves the order of the aggregate groups, so new time buckets go to the end of the table.
 func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 	key = append(key, change.Key[:min(len(change.Key), keyBytes)]...)
 	if len(change.Key) > keyBytes {
@@ -42,7 +42,7 @@ func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 	return binary.BigEndian.AppendUint64(key, uint64(shard)<<48|uint64(change.N))
 }
 
-// decodePartial returns a stored row of a table.
+// decodePartial decodes a row of a table of partial results from the heap's encoding.
 func decodePartial(table *catalog.Relation, stored []byte) (partialRow, error) {
 	r, err := rows.Decode(table, stored)
 	if err != nil {
@@ -55,7 +55,7 @@ func decodePartial(table *catalog.Relation, stored []byte) (partialRow, error) {
 	return p, nil
 }
 
-// appendValues appends the columns of the table.
+// appendValues appends to r the values of p, in the order of its table's columns. Only the sharded table has a column for the partition.
 func (p partialRow) appendValues(r row.Row) row.Row {
 	r = append(r, row.NewInt(p.part), row.NewBytes(p.key), row.NewBytes(p.row))
 	if len(r) < len(p.table.Columns) {
@@ -64,7 +64,8 @@ func (p partialRow) appendValues(r row.Row) row.Row {
 	return r
 }
 
-// put writes or deletes a row without reading it, because another shard may have it. A transaction puts each key once.
+// put writes a row of a table of partial results, or deletes it if p.row is empty. It does not read the stored row, which may be on another
+// shard. A transaction puts each key only once.
 func (c *copier) put(p partialRow) error {
 	c.values = p.appendValues(c.values[:0])
 	c.key = rows.Key(c.key[:0], p.table, c.values)
@@ -78,8 +79,8 @@ func (c *copier) put(p partialRow) error {
 	return c.tx.Write(change)
 }
 
-// putIfChanged is put for a row of the unsharded table, which this node can read. It skips an unchanged row, so that an idle exchange
-// writes nothing.
+// putIfChanged calls put unless the stored row is the same, so that an idle database writes nothing. p must belong to the unsharded table of
+// partial results, which this node can read locally.
 func (c *copier) putIfChanged(p partialRow) error {
 	stored, found, err := c.Tables.Get(p.table.ID, rows.Key(nil, p.table, p.appendValues(nil)))
 	if err != nil {

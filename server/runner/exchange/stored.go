@@ -21,26 +21,29 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A view over sharded streams is divided into parts. A part is an internal view that each shard computes from its own partitions, and its
-// rows are committed to a table of partial results. That table's first column, "part", has the part's id. Negative values in that column
-// belong to whole views, and mark the rows that record their progress. There are two such tables: every node stores all of the unsharded
-// one, and each shard stores its share of the sharded one.
+// A view over sharded streams is divided into parts. A part is an internal view that each shard computes from its own partitions, and its rows
+// are committed to a table of partial results. That table's first column, "part", has the part's id. Negative values in that column belong to
+// whole views, and mark the rows that record their progress. There are two such tables: every node stores all of the unsharded table, and each
+// shard stores its share of the sharded table.
 //
-// This file reads the rows that these tables already have, from the local heap or from the shards. The exchange needs them to compare them
-// with the shards' current results, and to delete the rows of dropped views.
+// This file reads the rows that these tables already have, from the local heap or from the shards. The rows are needed for a comparison with
+// the shards' current results, and to delete the rows of dropped views.
 
 // messageBytes is the size at which a shard sends the stored rows that it has gathered.
 const messageBytes = 256 << 10
 
-// partRange is the range [From, To) of values of the column "part".
+// partRange is a range [From, To) of values in the first column, "part", of a table of partial results. That column has the id of the internal
+// view that a row comes from.
 type partRange struct{ From, To int64 }
 
-// firstKey returns the lowest heap key of a part's rows whose column "key" is at least key.
+// firstKey returns the heap key at which a scan of a table of partial results begins in order to read, for the given value of the column
+// "part", the rows whose column "key" is at least key.
 func firstKey(table *catalog.Relation, part int64, key []byte) []byte {
 	return rows.KeyOf(nil, table, []row.Value{row.NewInt(part), row.NewBytes(key)})
 }
 
-// scanHeap calls fn with the rows of a table in [from, to), which are results of firstKey. stored is valid only during the call.
+// scanHeap calls fn with the local rows of a table of partial results whose heap keys are in [from, to). Both bounds are results of firstKey.
+// The argument stored is the encoded row, and is valid only during the call.
 func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn func(p partialRow, stored []byte) error) (err error) {
 	it := tables.Scan(table.ID, from, to, false)
 	for err == nil && it.Next() {
@@ -52,7 +55,7 @@ func scanHeap(tables heap.Reader, table *catalog.Relation, from, to []byte, fn f
 	return errors.Join(err, it.Err(), it.Close())
 }
 
-// scanRanges is scanHeap for all rows of some parts.
+// scanRanges calls scanHeap for the rows whose column "part" is in one of the given ranges.
 func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, fn func(p partialRow, stored []byte) error) error {
 	for _, r := range parts {
 		if err := scanHeap(tables, table, firstKey(table, r.From, nil), firstKey(table, r.To, nil), fn); err != nil {
@@ -62,8 +65,8 @@ func scanRanges(tables heap.Reader, table *catalog.Relation, parts []partRange, 
 	return nil
 }
 
-// scanParts calls fn with a table's rows for some parts. The rows of the sharded table come from the shards, as of the Position at which
-// this exchange reads them.
+// scanParts calls fn with the rows of a table of partial results whose column "part" is in one of the given ranges. It reads the unsharded
+// table locally. It reads the sharded table from the shards' snapshots that c.survey holds.
 func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partialRow) error) error {
 	if _, sharded := table.ShardKey(); sharded {
 		return c.askShards(ctx, table, parts, fn)
@@ -71,7 +74,8 @@ func (c *copier) scanParts(ctx context.Context, table *catalog.Relation, parts [
 	return scanRanges(c.Tables, table, parts, func(p partialRow, _ []byte) error { return fn(p) })
 }
 
-// askShards calls fn with the rows that each shard stores for some parts. The shards answer with sendStored.
+// askShards calls fn with the rows of the sharded table of partial results whose column "part" is in one of the given ranges. It requests them
+// from each shard, which answers with sendStored.
 func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts []partRange, fn func(partialRow) error) error {
 	request, _ := json.Marshal(parts) // cannot fail for numbers
 	for shard := range c.survey.Size() {
@@ -98,7 +102,7 @@ func (c *copier) askShards(ctx context.Context, table *catalog.Relation, parts [
 	return nil
 }
 
-// StoredRows returns the stream with which a shard's node sends the writer its rows of the sharded table of partial results.
+// StoredRows returns the streaming call by which the node that writes the log reads a shard's rows of the sharded table of partial results.
 func StoredRows(shard log.Shard) dist.Stream {
 	return dist.Stream{Method: "exchange.Stored", Answer: func(ctx context.Context, held dist.Version, request []byte, send func([]byte) error) error {
 		var parts []partRange
@@ -109,7 +113,8 @@ func StoredRows(shard log.Shard) dist.Stream {
 	}}
 }
 
-// sendStored sends a shard's rows for some parts, in messages that have each row after its length.
+// sendStored sends this shard's rows of the sharded table of partial results whose column "part" is in one of the given ranges. Each message
+// has several rows, each preceded by its length.
 func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts []partRange, send func([]byte) error) error {
 	table, ok := v.Catalog.ShardedPartials()
 	if !ok {
@@ -141,12 +146,14 @@ func sendStored(ctx context.Context, v *version.Version, shard log.Shard, parts 
 	return send(message)
 }
 
-// removeDropped deletes the rows of dropped parts and views. It searches in every round until a search finds nothing, which proves that the
-// deletions have committed. It then remembers the catalog in c.cleanedCatalog, and does nothing until the catalog changes.
+// removeDropped deletes the partial results of dropped views and of their internal views. It searches on every call until a search finds
+// nothing, which proves that the deletions have committed. It then remembers the catalog in c.cleanedCatalog, and does nothing until the
+// catalog changes.
 func (c *copier) removeDropped(ctx context.Context) error {
 	v := c.survey.Version
 	snap := v.Catalog
-	isOlderSurvey := v.At != c.at // Its catalog may lack the newest views, whose rows would be deleted.
+	// A snapshot that was kept for a slow view has an old catalog. That catalog may lack the newest views, whose rows would be deleted.
+	isOlderSurvey := v.At != c.at
 	if c.cleanedCatalog == snap || isOlderSurvey {
 		return nil
 	}
@@ -159,7 +166,8 @@ func (c *copier) removeDropped(ctx context.Context) error {
 		return err
 	}
 	if sharded, ok := snap.ShardedPartials(); ok {
-		if v.At.Less(c.Log.LastWrite(sharded.Topic)) { // The shards cannot show those rows yet.
+		// The shards' snapshots precede the last write to the sharded table, so a search would miss the rows of that write.
+		if v.At.Less(c.Log.LastWrite(sharded.Topic)) {
 			return nil
 		}
 		if err := c.scanParts(ctx, sharded, dropped, c.remove); err != nil {
@@ -172,8 +180,8 @@ func (c *copier) removeDropped(ctx context.Context) error {
 	return nil
 }
 
-// findDropped returns the ranges of values of the column "part" that belong to no part or view in a catalog: the gaps between the
-// values that are in use.
+// findDropped returns the ranges of ids, in the column "part" of the tables of partial results, that belong to no view or internal view in a
+// catalog. They are the gaps between the ids that are in use.
 func findDropped(snap *catalog.Snapshot) (dropped []partRange) {
 	liveIDs := []int64{math.MinInt64, math.MaxInt64}
 	for _, rel := range snap.WithInternal() {

@@ -13,27 +13,29 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The partial results of a view must come from the same Position in all shards. This file has the shards keep a snapshot (a version) at
-// such a Position, and asks them which views have reached it. It then announces the new watermarks of those views in the log, and has their
-// rows copied.
+// The partial results of a view must come from the same Position in all shards. This file makes the shards keep a snapshot at such a Position,
+// and asks them which views have reached it. It then announces the new watermarks of those views in the log, and calls copyViews to copy their
+// rows.
 
-// survey is a shared cut, a Position at which all nodes have a version, that the shards keep open until the partial results of some views
-// have been copied as of that cut. A slow view stays with its survey while the other views move on to later surveys, because the slow view
-// might never reach the newest cut.
+// survey holds a snapshot open in every shard, at one shared cut (a Position at which all nodes have a snapshot). It lasts until the partial
+// results of its views have been copied as of that Position. A slow view stays with its survey while the other views move on to later surveys,
+// because the slow view might never reach the newest cut.
 type survey struct {
 	*dist.Team
-	// groups have the views that are yet to be exchanged, and status is the shards' last answer about them.
+	// groups has the views whose results have yet to be copied. status is the shards' last report on those views.
 	groups []group
 	status map[delta.RelationID]dist.ViewStatus
-	// awaited has the partitions that, at the cut, had records on their way to the log. Records that have arrived since then are not in the
-	// status.
+	// awaited has the partitions that, when the survey began, had records on their way to the log. It is a copy from that time, because status
+	// does not reflect the records that have arrived since.
 	awaited awaitedPartitions
-	// through is nil unless the survey was started in order to copy rows after an announcement of watermarks. It is then the result of
-	// findThrough for the earlier survey from which the watermarks came, because the input has taken effect only that far.
+	// through has, for each view, the Position up to which its copied results will reflect its input. It is nil unless this survey follows an
+	// announcement of watermarks. It then comes from the earlier survey that supplied those watermarks (see findThrough), because the input
+	// has taken effect only up to that survey's Position.
 	through map[int64]log.Position
 }
 
-// beginSurvey has the shards keep their version at the newest shared cut open, and returns a survey of it that has no views yet.
+// beginSurvey makes every shard hold a snapshot at the newest Position that all nodes can read. It returns a survey of those snapshots, to
+// which the caller adds the views.
 func (e *exchange) beginSurvey(ctx context.Context) (*survey, error) {
 	team, err := e.Shards.Convene(ctx, e.Versions, e.at)
 	if err != nil {
@@ -47,7 +49,8 @@ func (e *exchange) beginSurvey(ctx context.Context) (*survey, error) {
 	return &survey{Team: team, awaited: awaitedPartitions{offsets: maps.Clone(e.awaited.offsets)}}, nil
 }
 
-// resume continues the surveys that wait for slow views. A view starts over if its definition or the number of shards has changed.
+// resume copies the results of the slow views that have reached the snapshots kept for them in e.pendingSurveys. If a view's definition or the
+// number of shards has changed, it removes the view's group from the survey, so that the group starts over at a newer Position.
 func (e *exchange) resume(ctx context.Context) error {
 	for range len(e.pendingSurveys) {
 		s, now := e.pendingSurveys[0], e.Catalog.Current()
@@ -59,20 +62,21 @@ func (e *exchange) resume(ctx context.Context) error {
 			s.Release()
 			continue
 		}
-		if err := e.advance(ctx, s, time.Nanosecond); err != nil { // The shards answer at once. With 0 they would wait for every view.
+		// The smallest timeout makes the shards answer at once. With a timeout of 0 they would wait for every view.
+		if err := e.advance(ctx, s, time.Nanosecond); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// isBehind reports whether a view of g is in a survey that waits for slow views.
+// isBehind reports whether a view in g still has results to be copied from an earlier snapshot, in e.pendingSurveys.
 func (e *exchange) isBehind(g group) bool {
 	return slices.ContainsFunc(e.pendingSurveys, func(s *survey) bool { return slices.ContainsFunc(s.groups, g.overlaps) })
 }
 
-// advance exchanges the views of a survey that have reached its cut in all shards. It keeps the survey for the others, or releases it.
-// timeout is the lag from which a shard does not wait for a view.
+// advance copies the results of the views that have reached the Position of s in all shards. If other views remain, it adds s to
+// e.pendingSurveys, and otherwise releases s. A shard does not wait for a view that lags by timeout or more.
 func (e *exchange) advance(ctx context.Context, s *survey, timeout time.Duration) error {
 	ready, err := s.takeReady(ctx, e.Catalog, timeout)
 	if err == nil {
@@ -86,7 +90,8 @@ func (e *exchange) advance(ctx context.Context, s *survey, timeout time.Duration
 	return err
 }
 
-// takeReady asks the shards for the status of the survey's views. It removes and returns the groups in which no view is behind.
+// takeReady asks the shards for the status of the views in s.groups. It removes and returns each group all of whose views have reached the
+// survey's Position in every shard.
 func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, timeout time.Duration) (ready []group, err error) {
 	snap := s.Version.Catalog
 	request := dist.StatusRequest{Only: findInShards(snap, s.groups...), Patience: timeout}
@@ -107,8 +112,8 @@ func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, timeout time
 	return ready, nil
 }
 
-// exchangeReady copies the shards' partial results of some groups of views. If their watermarks have moved, it first announces the
-// watermarks in a new cut, and copies the rows in a survey of that cut.
+// exchangeReady copies the shards' partial results of the views in ready. If the watermarks of those views have moved, it first announces the
+// watermarks in a new record of the log. It then copies the rows as of that record's Position, so that they reflect the new watermarks.
 func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) error {
 	if s.through != nil {
 		return e.copyViews(ctx, s, ready, s.through)
@@ -118,7 +123,8 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 		return err
 	}
 	list := e.findAnnouncements(s, ready)
-	if list == nil || log.HasOlderMembers(e.Log) { // members of an earlier release would ignore announcements
+	// Watermarks are not announced in a cluster with members of an earlier release, which would ignore the announcements.
+	if list == nil || log.HasOlderMembers(e.Log) {
 		return e.copyViews(ctx, s, ready, through)
 	}
 	at, err := e.appendCut(ctx, list)
@@ -134,10 +140,12 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 	return e.advance(ctx, next, slowAfter)
 }
 
-// findAnnouncements returns the watermarks to announce for some groups, and sets e.waitsForTime if one of them waits for time to pass.
+// findAnnouncements returns the new watermarks of the views in ready, computed from all shards' reports. It sets e.waitsForTime if the passing
+// of time alone may move one of those watermarks.
 func (e *exchange) findAnnouncements(s *survey, ready []group) (all []ivm.Announcement) {
 	for _, id := range findInShards(s.Version.Catalog, ready...) {
-		if status := s.status[id]; status.Trouble.Stopped == "" { // a stopped view has not seen its shard's partitions
+		// A view that has stopped in a shard has not read that shard's partitions, so its watermark must not move.
+		if status := s.status[id]; status.Trouble.Stopped == "" {
 			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, s.awaited.has)
 			all = append(all, list...)
 			e.waitsForTime = e.waitsForTime || waits
