@@ -32,13 +32,14 @@ type Digest struct {
 // digits depend on the order in which the input rows arrived.
 const digestDigits = 6
 
-// Digests returns the digest of every table, stream, rejected relation and running materialized view of a version.
-// Dropped columns are ignored.
+// Digests returns the digest of every table, stream, table of rejected records and running materialized view in the snapshot v. Dropped
+// columns are ignored.
 func Digests(ctx context.Context, v *version.Version) (map[delta.RelationID]Digest, error) {
 	return UpdateDigests(ctx, v, nil)
 }
 
-// UpdateDigests is like Digests, but does not read a relation that has an entry in unchanged: it returns that entry.
+// UpdateDigests is like Digests, but reuses known results: for a relation that is in the map unchanged, it returns that digest without reading
+// the rows.
 func UpdateDigests(ctx context.Context, v *version.Version, unchanged map[delta.RelationID]Digest) (map[delta.RelationID]Digest, error) {
 	all := map[delta.RelationID]Digest{}
 	for _, rel := range v.Catalog.Relations() {
@@ -109,7 +110,9 @@ func (d *digester) add(r row.Row, weight int64) {
 		Normalize(r, d.schema, digestDigits)
 	}
 	for i := range d.rel.Columns {
-		if c := &d.rel.Columns[i]; c.Dropped || view && c.Hidden { // a tier's hidden states depend on the order of its input
+		// Hidden columns of a view are ignored, because a downsampling view keeps aggregate states there that depend on the order of its
+		// input.
+		if c := &d.rel.Columns[i]; c.Dropped || view && c.Hidden {
 			r[i] = row.Null
 		} else if r[i].Kind() == row.KindFloat && r[i].IsNaN() {
 			r[i] = row.NewFloat(math.NaN()) // the bits of a NaN depend on the operation that produced it
@@ -124,8 +127,8 @@ func (d *digester) add(r row.Row, weight int64) {
 	d.rows += weight
 }
 
-// Normalize removes from a row what depends on the order in which input arrived: the last digits of floating-point numbers, and the
-// spelling of a group's key (1.0 or 1.00).
+// Normalize rewrites r in place, and removes the differences that depend on the order in which a view's input arrived. It rounds
+// floating-point numbers to the given number of significant digits, and gives equal values (such as 1.0 and 1.00) the same encoding.
 func Normalize(r row.Row, schema *row.Schema, digits int) row.Row {
 	for i, v := range r {
 		switch t := schema.Columns[i].Type; {

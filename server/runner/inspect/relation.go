@@ -16,7 +16,10 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// entrySum summarizes the entries of an index, regardless of their order.
+// This file checks that the copies of a relation's data agree: its rows in the heap, its indexes, and its rows in the column store. It
+// compares counts and order-independent checksums, so it needs no sort.
+
+// entrySum is the count and an order-independent checksum of the entries of an index.
 type entrySum struct {
 	count int64
 	sum   uint64
@@ -29,7 +32,8 @@ func (s *entrySum) add(entry, key []byte) {
 // Relation checks a relation at a version for damage, in the caller's goroutine. It reads all rows and undo records, and
 // compares the rows with the relation's indexes and, for a table, with the column store.
 func Relation(ctx context.Context, at *version.Version, rel *catalog.Relation) (found []version.Finding, _ error) {
-	// note records f if it names a problem or if err is Corrupt, and returns any other error.
+	// note adds f to the findings if f.Problem is set, or if err is a Corrupt error, which then becomes the problem. It returns any other
+	// error.
 	note := func(f version.Finding, err error) error {
 		if errs.Is(err, errs.Corrupt) {
 			f.Problem, err = err.Error(), nil
