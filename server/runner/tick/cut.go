@@ -13,18 +13,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// cutHeader is the header in which a record of catalog.TimeTopic has its Orders: docs/internals/format/cut.md.
+// This file writes and reads the records in which the node that writes the log tells all nodes when to end a tick, and what to do there.
+
+// cutHeader is the name of the record header that holds the Orders, as JSON, in catalog.TimeTopic. See docs/internals/format/cut.md.
 const cutHeader = "miracledb.cut"
 
-// Orders are the decisions that the leader makes for all members at a shared cut. That is a Position at which every member of a cluster
-// ends a tick, and computes all views except those in Exempt. Orders travel in the log, so all members act on them at the same Position.
-// A node outside a cluster appends the orders that expire something too, so that a replay of its log gives the same rows.
+// Orders are the decisions that the leader makes for all members of a cluster at a shared cut. A shared cut is a Position at which every
+// member ends a tick, and computes all views except those in Exempt. Orders are written to the log, so all members act on them at the same
+// Position. A node outside a cluster also appends its orders to expire data, so that a replay of its log gives the same rows.
 type Orders struct {
 	// Expire has, for some streams, the instant in Unix microseconds up to which their rows may expire.
 	Expire map[delta.RelationID]int64 `json:"expire,omitempty"`
-	// Exempt are slow views, and the views that read them, which need not be computed at this cut.
+	// Exempt lists the views that the members need not compute at this Position: slow views, and the views that read them.
 	Exempt []delta.RelationID `json:"exempt,omitempty"`
-	// Check asks the members to keep their version of the cut for a comparison.
+	// Check asks each member to keep its snapshot of this Position for a while, so that the members' data can be compared.
 	Check bool `json:"check,omitempty"`
 	// Announcements move the watermarks of views over sharded streams.
 	Announcements []ivm.Announcement `json:"announcements,omitempty"`
@@ -33,18 +35,18 @@ type Orders struct {
 	// Faults has, for some views, the instant in Unix microseconds up to which the records of their skipped faults (rows on which the query
 	// failed) expire.
 	Faults map[delta.RelationID]int64 `json:"faults,omitempty"`
-	// Start is set for the first cut of a leader. It is derived from the record's key.
+	// Start is set in the first Orders that a leader appends. It is derived from the record's key.
 	Start bool `json:"-"`
-	// Waited says that the cut ends a period in which the server was stopped or waiting: see ivm.Moment.EndsOutage. It is also derived from the
-	// record's key.
+	// Waited says that the record ends a period in which the server was stopped or waiting, so that streams do not count as idle during that
+	// period (see ivm.Moment.EndsOutage). Like Start, it is derived from the record's key.
 	Waited bool `json:"-"`
 }
 
 // ExpiresFailures reports whether the orders expire rejected records or faults.
 func (o *Orders) ExpiresFailures() bool { return len(o.Rejected)+len(o.Faults) > 0 }
 
-// Submit appends a shared cut with the orders, and does not wait for it. The cut may use the disk's reserve, because on a full disk it may
-// expire rows, and subscribers wait for it.
+// Submit appends a record with the orders to catalog.TimeTopic, and does not wait until it is durable. The append may use the reserved disk
+// space, because on a full disk the orders may free space by expiring rows, and because subscribers wait for the record.
 func (o *Orders) Submit(ctx context.Context, to log.Log, now time.Time) (*log.Ticket, error) {
 	topic, ok := to.Topic(catalog.TimeTopic)
 	if !ok {
@@ -63,7 +65,7 @@ func (o *Orders) Submit(ctx context.Context, to log.Log, now time.Time) (*log.Ti
 	return to.Submit(ctx, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: topic.ID}, Batch: batch}}, Reserve: true})
 }
 
-// ReadOrders reads a batch of catalog.TimeTopic.
+// ReadOrders decodes the Orders in a record batch of catalog.TimeTopic.
 func ReadOrders(batches []byte) (o Orders, err error) {
 	err = new(record.Iterator).Each(batches, func(_ int32, r record.Record) error {
 		o.Start = string(r.Key) == "start"

@@ -22,50 +22,52 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Options are the parts that a Runner drives.
+// Options are the log, the stores, the callbacks and the settings that both stages of the runner share. Its methods retry the writes that fail
+// for lack of disk space or file descriptors.
 type Options struct {
-	// Stopping ends when the runner stops. runner.Open sets it.
+	// Stopping is canceled when the runner stops. runner.Open sets it.
 	Stopping context.Context
 	FS       vfs.FS
-	Dir      string // of checkpoints
+	Dir      string // the folder of the checkpoints
 	Log      log.Log
 	Catalog  *catalog.Catalog
-	Tables   *heap.Store // rows of tables and rejected relations
+	Tables   *heap.Store // the rows of tables, and rejected records
 	Views    *heap.Store // rows of materialized views
 	Columnar *columnar.Store
-	Mirrors  *columnar.Store // columns of the views that the analytical engine reads
+	Mirrors  *columnar.Store // copies by column of the views that DuckDB, the analytical engine, reads
 	Versions *views.Latest[*version.Version]
 	Clock    clock.Clock
 	Spill    *spill.Space // for temporary data that outgrows memory
 
-	// Codec returns a record codec for one version of a table or stream, which no other caller shares.
+	// Codec returns a record codec for one version of a table or stream. Each call returns a codec that no other caller shares.
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
-	// Compile compiles a materialized view's query against a catalog; query runs a whole query for a view that has no
-	// incremental form.
+	// Compile compiles a materialized view's query against a catalog. If the view cannot be maintained incrementally, the program calls the
+	// function query to compute the whole result.
 	Compile func(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query) (*ivm.Program, error)
 
-	// Replicated says that other members apply the same log and must give the same answers. The runner then appends only through the handle
-	// that Lead gives it.
+	// Replicated says that other members of a cluster apply the same log and must compute the same results. The runner then appends to the log
+	// only while this member leads, through the handle that it receives in Lead.
 	Replicated bool
-	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut, a
-	// Position at which all members have a version.
+	// Frozen says that a Replicated log never grows, and ends at the same Position on all members. Its end then counts as a shared cut, which
+	// is a Position at which all members compute their views.
 	Frozen bool
-	// Shard is the node's shard. Split says from which larger shard its stores were copied.
+	// Shard is the node's shard. If the shard resulted from splitting a larger shard, Split says from which shard its stores were copied.
 	Shard log.Shard
 	Split log.Split
 	// MarkTime appends a record with the current time to the log, and does not wait for it. Circuits read no clock, so such records advance
 	// their time while nobody writes. freesSpace says that the record lets data expire; it is then appended even on a full disk. MarkTime
 	// is for a log that is not Replicated, and is nil if another node writes the log.
 	MarkTime func(ctx context.Context, freesSpace bool) error
-	// Order appends orders to a log that is not Replicated, and does not wait for them. If it is nil, only the orders in the log expire rows.
+	// Order appends a record with Orders, such as which rows expire, to a log that is not Replicated. It does not wait for the append. If
+	// Order is nil, this node decides no expiration itself, and only carries out the Orders that it reads from the log.
 	Order func(context.Context, Orders) (*log.Ticket, error)
 
-	// Applied is called after each tick with the Position of the tables' heap.
+	// Applied is called after each tick with the Position up to which the rows of tables have been written.
 	Applied func(log.Position)
 	// Defined is called for every change of a definition, before the change takes effect.
 	Defined func(before, after *catalog.Relation)
-	// Rejected is called with the number of records that could not enter a relation.
-	// Broken is called when a view stops. hasPast says that the view may have rows that cannot be computed from its current inputs.
+	// Rejected is called with the number of records that a table or stream has rejected. Broken is called when a view stops with an error.
+	// hasPast says that the view may have rows that cannot be computed from its current inputs.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
 	// Damaged, unless it is nil, is called when a view finds damage in its checkpoint or in its state on disk.
@@ -78,8 +80,8 @@ type Options struct {
 	LargeTick int64
 	// SlowRows is the number of rows above which a commit is applied in the background. The default is txn.SlowRows.
 	SlowRows int
-	// Pace is how long small commits, and the records of topics without a schema, accumulate for one tick while no reader waits for them.
-	// The default is 20 ms.
+	// Pace is how long the applier pauses while no reader waits, so that small writes accumulate and form one tick. It applies to SQL commits,
+	// and to records of topics without a table or stream. The default is 20 ms.
 	Pace time.Duration
 
 	// A checkpoint is due after CheckpointInterval or CheckpointRecords, whichever comes first. The defaults are 30 s and a million.
@@ -90,31 +92,34 @@ type Options struct {
 	// Holders registers everything that still needs old data, such as log records and undo records. The runner registers its own needs
 	// there too, and removes the history that no holder needs.
 	Holders *views.Holders
-	// ResumePositions has, for each relation in a publication, the Positions from which the sending of its changes resumes. A replay ends a tick at each
-	// of them.
+	// ResumePositions has, for each relation in a publication, the Positions from which the publication resumes sending that relation's
+	// changes. A replay ends a tick at each of these Positions.
 	ResumePositions map[delta.RelationID][]log.Position
 
 	// Memory is the pool that the state and the steps of all views share. If it is nil, there is no limit.
 	Memory *limit.Pool
-	// EvictAlways moves all state of views to disk after every step, and suspends their stores at each checkpoint. It is for tests.
+	// EvictAlways moves all state of views to disk after every step, and suspends the stores of that state at each checkpoint. It is for
+	// tests.
 	EvictAlways bool
 	// ChangeMemory limits the memory of the changes that wait for views. The default depends on Memory.
 	ChangeMemory limit.Bytes
-	// BeforeStep, unless it is nil, is called before each step of a view, or of a relation that is behind. It lets tests make them slow.
+	// BeforeStep, unless it is nil, is called before each step of a view, and before a background write of a table or stream. Tests use it to
+	// slow down that work.
 	BeforeStep func(context.Context, delta.RelationID)
-	// Sizes say when circuits divide their work. The default depends on Memory.
+	// Sizes are the thresholds at which circuits divide their work. The default depends on Memory.
 	Sizes circuit.Sizes
-	// OlderMembers reports whether the cluster may have members of an earlier release, which can partition the state of fewer operators.
-	// Checkpoints must then stay readable for that release. It may be nil.
+	// OlderMembers reports whether the cluster may have members that run an earlier release. Checkpoints must then stay readable for that
+	// release, which supports partitioned state in fewer kinds of operators. OlderMembers may be nil.
 	OlderMembers func() bool
-	// AreCutsAwaited reports whether a reader on any member waits for shared cuts, so that the leader should append more. It may be nil.
+	// AreCutsAwaited reports whether a reader on any member waits for a shared cut, a Position at which all members compute their views. The
+	// leader then appends such cuts more often. AreCutsAwaited may be nil.
 	AreCutsAwaited func() bool
 	// RecoveryPatience is how long a starting server waits for its views to recover before it serves the tables without them. 0 means that
 	// it waits until the views have recovered.
 	RecoveryPatience time.Duration
 	// WithoutViews runs no view, and leaves their rows and checkpoints for a later start. It is for repairs (view/repair.go).
 	WithoutViews bool
-	// Rebuild says what missing stores are computed from. Unless it is FromLog, Dir has no checkpoint.
+	// Rebuild says from which source the missing stores are computed. With any value other than FromLog, Dir has no checkpoint.
 	Rebuild Rebuild
 }
 
@@ -126,12 +131,13 @@ const (
 	FromLog Rebuild = iota
 	// ViewsFromTables replays the log only to bring the existing stores up to date, and computes all views from their inputs' stored rows.
 	ViewsFromTables
-	// ColumnsFromTables also fills an empty column store: streams from the log, and tables from their heap.
+	// ColumnsFromTables is ViewsFromTables that also fills an empty column store. It reads the rows of streams from the log, and the rows of
+	// tables from the heap.
 	ColumnsFromTables
 )
 
-// MayFollow reports whether another node may be the one that writes the log. This node then cannot have an event appended for its own
-// needs.
+// MayFollow reports whether another node may be the one that writes the log. If so, this node cannot rely on appending a record itself, for
+// example in order to get a new tick.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
 // RetryWhile calls do until it succeeds, or fails with an error for which isRetryable returns false. It is for temporary shortages, such as of file
@@ -176,8 +182,8 @@ func (o *Options) ReportDamage(err error) {
 	}
 }
 
-// IgnoreShortage filters the error of a flush or a checkpoint. A lack of file descriptors or disk space is reported but is not an error: the
-// data on disk is still consistent, and the next start only has more to replay.
+// IgnoreShortage returns the error of a flush or a checkpoint, unless its cause is a lack of file descriptors or disk space. It reports such a
+// shortage to Delayed and returns nil, because the data on disk is still consistent and the next start only has more to replay.
 func (o *Options) IgnoreShortage(err error) error {
 	if vfs.Scarce(err) && o.Columnar.Stopped() == nil {
 		o.ReportDelay(err)
@@ -201,5 +207,5 @@ func (o *Options) RetryingSpill() *spill.Space {
 // Tally returns a spill.Tally, a multiset that can spill to disk, in the space of RetryingSpill.
 func (o *Options) Tally() *spill.Tally { return o.RetryingSpill().NewTally() }
 
-// ScratchDir returns a new name in the scratch folder.
+// ScratchDir returns a new random path inside the folder ScratchName. It creates no file.
 func (o *Options) ScratchDir() string { return o.FS.PathJoin(o.Dir, ScratchName, rand.Text()) }

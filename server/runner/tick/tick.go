@@ -18,39 +18,46 @@ import (
 )
 
 // Tick has the changes that the appends after From, up to and including To, have made.
+//
+// The changes of tables are normally in Edits, and the rows of streams are in Streams. Changes that do not fit in memory are left out: Large
+// then lists the tables, and Parts reads the rows of the streams. Deferred describes the changes that are still being written in the
+// background. Deltas is filled after the applier has passed the tick on.
 type Tick struct {
 	From, To log.Position
-	// Deltas has one entry per changed stream. The Edits that views read are decoded and added later.
+	// Deltas has the changes as Arrow records. JoinStreams adds one entry for each changed stream. The Edits of a table are decoded and added
+	// later, and only if a view reads the table.
 	Deltas map[delta.RelationID]delta.Delta
-	// Edits has the changes of tables and rejected relations, in their order, with the rows as the heap stores them.
+	// Edits has the row changes of tables, including the tables of rejected records, in their order. The rows are encoded as in the heap.
 	Edits map[delta.RelationID][]heap.Edit
-	// Streams has the rows of streams, in pieces, until JoinStreams moves them to Deltas. A piece may be a row.Loan, whose buffers
-	// JoinStreams gives back to their builder for reuse.
+	// Streams has the rows of each stream as a list of Arrow records, until JoinStreams moves them to Deltas. A record may be a row.Loan,
+	// whose buffers JoinStreams gives back to their builder for reuse.
 	Streams map[delta.RelationID][]arrow.Record
-	// Appends divides the rows of a stream's delta among the appends that brought them.
+	// Appends says, for each stream, which of its rows came from which append.
 	Appends map[delta.RelationID][]columnar.Append
-	// Large lists the keyed tables whose changes do not fit in memory and are stored only in the heap.
+	// Large lists the tables whose changes do not fit in memory. Those changes are not in Edits, and must be read from the heap's undo
+	// records.
 	Large []*catalog.Relation
 	// Parts replaces Streams if the streams' rows do not fit in memory, and is otherwise nil. It reads the rows from the log, and yields
 	// them piece by piece. Such a tick has one append.
 	// InParts lists the streams for which Parts may yield rows.
 	Parts   func(ctx context.Context, yield func(stream delta.RelationID, deltas changes.Deltas) error) error
 	InParts []*catalog.Relation
-	// PartsBytes is the size of the records that Parts keeps in memory.
+	// PartsBytes is the size of the log records that the function Parts keeps in memory.
 	PartsBytes int64
-	// Deferred is the part of the tick that is written in the background. It is nil unless the tick may change a table, or a stream's rejected
-	// records, whose writes have moved to the background because of a large append.
+	// Deferred describes the changes of this tick that the applier writes to the heap in a background job, or is nil if there are none. The
+	// writes of a table, or of a stream's rejected records, move to the background after a large append, until they have caught up.
 	Deferred *DeferredWrite
 	// IsLong says that reading Parts or writing Deferred has no bound on its duration, as for a very large commit or a new index.
 	IsLong bool
 	// Catalog is the catalog at To. Changed lists the definitions that the tick changes. Only its last append can change any.
 	Catalog *catalog.Snapshot
 	Changed []Definition
-	// Erasures are the erasures among the tick's catalog records. OnlyErases says that all its other catalog records define materialized views.
+	// Erasures are the tick's catalog records that erase all data of a key. OnlyErases says that each other catalog record of the tick defines
+	// a materialized view.
 	Erasures   []*catalog.Erasure
 	OnlyErases bool
-	// Declared says that a new relation got rows from the records that its topic already had. Nothing keeps those records in the log for a
-	// replay, so the rows must be durable before anybody reads them.
+	// Declared says that the tick creates a relation over an existing topic, and has read rows from that topic's earlier records. Retention
+	// may remove those records before a replay needs them, so the rows must be durable before anybody reads them.
 	Declared bool
 	// Tables is a snapshot of the tables at To. It is nil during a replay in which the heap is already past the tick.
 	Tables  *heap.Snapshot
@@ -77,11 +84,12 @@ type DeferredWrite struct {
 	// Relations lists the relations that the background write may change. Bytes estimates the memory that the write holds.
 	Relations []delta.RelationID
 	Bytes     int64
-	// Keys are what the write is queued under: Relations, and the tables for which it only fills an index. Later jobs of these wait for it.
+	// Keys are the relations under which the job is queued, so that their later jobs wait for it. They are Relations, plus the tables for
+	// which the job only builds an index.
 	Keys []delta.RelationID
 	// Declared says that a new relation gets rows from the records that its topic already had: see Tick.Declared.
 	Declared bool
-	// Edits and Large are as in a Tick. They are set when Job has succeeded.
+	// Job performs the write. Edits and Large have the same meaning as in a Tick, and are set when Job has succeeded.
 	Job   *workers.Job
 	Edits map[delta.RelationID][]heap.Edit
 	Large []*catalog.Relation
@@ -91,12 +99,15 @@ type DeferredWrite struct {
 	Release func()
 }
 
-// Definition is one change of the catalog.
+// Definition is the change of one relation's definition. Before is nil for a new relation, and After is nil for a dropped relation.
 type Definition struct{ Before, After *catalog.Relation }
 
-// NeedsAtOnce reports whether a relation's rows in this tick must be stored together with the tick's catalog changes, and so cannot be
-// written in the background. They must if the tick changes the relation's generation or number of columns, or alters an existing relation
-// other than a table beyond its privileges. They also must in any tick that is Declared.
+// NeedsAtOnce reports whether a relation's rows in this tick must be stored together with the tick's catalog changes, and so cannot be written
+// in the background. That is so in three cases:
+//
+//   - The tick changes the relation's Generation or its number of columns.
+//   - The relation existed before and is not a table, and the tick changes more of its definition than its privileges.
+//   - The tick has Declared set.
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
@@ -104,7 +115,7 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 		case d.After == nil || d.After.ID != id:
 		case d.Before == nil:
 			isNew = true
-		case d.After.Kind == catalog.Rejected: // Its columns never change.
+		case d.After.Kind == catalog.Rejected: // The columns of rejected records never change.
 		case d.After.DiffersOnlyInAccess(d.Before):
 		case !isNew && d.After.Kind != catalog.Table:
 			return true
@@ -128,7 +139,7 @@ func (t *Tick) Release() {
 	}
 }
 
-// Changes gathers the delta of one relation.
+// Changes gathers the changed rows of one relation, with their weights, while a tick is being built.
 type Changes struct {
 	Rel     *catalog.Relation
 	Rows    *row.Builder
@@ -136,7 +147,8 @@ type Changes struct {
 	// hasWeights is set once a row has a weight other than +1. Until then weights stays empty.
 	hasWeights bool
 	decoder    EditDecoder
-	// Appends divides a stream's rows among their appends. Growing says that the current append may add rows: see apply/appends.go.
+	// Appends says which of a stream's rows came from which append. Growing is set while the applier is in an append that may add rows to the
+	// stream (see apply/appends.go).
 	Appends []columnar.Append
 	Growing bool
 	// pieces are finished records that precede Rows. rowsInPieces is their number of rows.
@@ -149,7 +161,7 @@ func NewChanges(rel *catalog.Relation) *Changes {
 	return &Changes{Rel: rel, Rows: row.NewBuilder(nil, rel.RowSchema())}
 }
 
-// Add notes one row.
+// Add adds one row with its weight, which is +1 for an insert and -1 for a delete.
 func (c *Changes) Add(r row.Row, weight int64) {
 	if weight != 1 && !c.hasWeights {
 		c.hasWeights = true
