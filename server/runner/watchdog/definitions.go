@@ -11,30 +11,32 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A definition of a view is superseded when a later record drops the view or changes how its rows are computed. Whether a step of that
-// definition is still running by then differs between the members of a cluster, and in each replay. Canceling it is therefore harmless only
-// if no remaining view depends on the changes that it would have computed. This file decides how long such a step may run:
+// This file decides how long a step of a view may keep running once the view's definition is superseded. A definition is superseded when a
+// later catalog record drops the view or changes how its rows are computed. Whether the step is still running at that time differs between the
+// members of a cluster, and in each replay. Canceling the step is therefore harmless only if no remaining view depends on the changes that it
+// would have computed. The rules are:
 //
-//   - It is canceled at once if every remaining view can be computed again from its inputs.
-//   - It runs to its end if a reader's rows depend on when each change came, as with lookup() or closed windows. That reader could not tell
-//     that it has missed anything.
-//   - Otherwise it gets StallTimeout, so that an endless step can still be replaced. A view that loses something then reports a gap.
+//   - The step is canceled at once if every remaining view can be computed again from its inputs.
+//   - The step runs to its end if the rows of a dependent view depend on when each change came, as with lookup() or closed windows. That view
+//     could not tell that it has missed anything.
+//   - Otherwise the step may run for StallTimeout, so that a view with an endless step can still be replaced. A view that loses changes as a
+//     result reports a gap.
 //
-// The decision is made from the records up to the superseding one, and later records can only shorten the time. A replay thus never waits
-// for a step that the original run has canceled.
+// The decision is made from the catalog records up to the superseding record, and later records can only shorten the time. A replay thus never
+// waits for a step that the original run has canceled.
 
 // A step's patience is how long it may run before it is canceled. never is the patience for a step that must not be canceled.
 const never = time.Duration(math.MaxInt64)
 
-// definitions is what the catalog's topic says about the relations, including its records that have not been applied yet.
+// definitions tracks the relations' definitions by reading the catalog's topic, including the records that the applier has not reached yet.
 type definitions struct {
 	log log.Log
 	// read is the offset up to which the topic has been read.
 	read int64
 	byID map[delta.RelationID]*lineage
-	// awaited are the supersessions whose patience a later drop may shorten.
+	// awaited are the superseded definitions whose steps may still run for some time. Dropping a dependent view later may shorten that time.
 	awaited []*supersession
-	// pruned are the relations that a prune record has removed from byID. A replay may still run their steps.
+	// pruned are the dropped relations whose history has been removed from the catalog, and so from byID. A replay may still run their steps.
 	pruned map[delta.RelationID]bool
 }
 
@@ -43,29 +45,35 @@ type lineage struct {
 	// newest is nil once the relation is dropped. successor is the relation that has then replaced it, or nil.
 	newest    *catalog.Relation
 	successor *lineage
-	// inputs and readers include those of earlier definitions, because a view that is behind may still run one of them.
+	// inputs are the relations that this relation reads, and readers are the views that read it. Both include the dependencies of earlier
+	// definitions, because a lagging view may still run such a definition.
 	inputs, readers []*lineage
-	// isDefinedByPast and expires say that catalog.Relation.DefinedByPast and Expires have held for some definition.
+	// isDefinedByPast says that, under some definition, the rows have depended on when they were computed (catalog.Relation.DefinedByPast).
+	// expires says that some definition has had a retention.
 	isDefinedByPast, expires bool
 	supersessions            []*supersession
 }
 
-// supersession is a record that has superseded the definitions of a view whose versions are less than its own.
+// supersession describes a catalog record that drops a view or changes how its rows are computed. It supersedes all definitions of the view
+// whose version is below the field version.
 type supersession struct {
 	view    *lineage
 	version uint64
-	// isConsequence says that the record results from a change of the view's inputs, or from an erasure. Nobody has asked to end the view's
-	// work then, so its steps get at least StallTimeout while it exists.
+	// isConsequence says that the record results from a change of the view's inputs, or from the erasure of a key. No user has then asked to
+	// stop the view's work, so its steps may run for at least StallTimeout as long as the view exists.
 	isConsequence bool
-	// patience is how long a step of those definitions may run.
+	// patience is how long a step of a superseded definition may run before it is canceled.
 	patience time.Duration
 }
 
-// shorten lowers the patience to what the present definitions require, and reports whether none is left.
+// shorten lowers s.patience, the time for which a superseded step may run, to what the remaining views require. It reports whether that time
+// has reached zero.
 func (s *supersession) shorten() bool {
 	required := s.view.findPatience()
 	if present := s.view.findPresent(); present != nil {
-		if present.Semantics < catalog.WatermarkSemantics { // An earlier release may have written the record, and did not ask who needs the step.
+		// An earlier release may have written the record. That release canceled a step without checking which views needed it, so a replay
+		// must not wait for the step either.
+		if present.Semantics < catalog.WatermarkSemantics {
 			required = 0
 		}
 		if s.isConsequence {
@@ -98,13 +106,13 @@ func (d *definitions) findPatience(rel *catalog.Relation) (patience time.Duratio
 	return patience, isSuperseded
 }
 
-// isDropped reports whether a relation has been dropped without a successor.
+// isDropped reports whether a relation has been dropped, and no other relation has replaced it.
 func (d *definitions) isDropped(id delta.RelationID) bool {
 	l := d.byID[id]
 	return l == nil || l.findPresent() == nil
 }
 
-// lineageOf returns the lineage of a relation, which it adds if there is none.
+// lineageOf returns the history of a relation's definitions, and creates an empty history if there is none.
 func (d *definitions) lineageOf(id delta.RelationID) *lineage {
 	if d.byID[id] == nil {
 		d.byID[id] = &lineage{}
@@ -123,7 +131,7 @@ func (d *definitions) readCatalog() error {
 	return reader.Err()
 }
 
-// addCommit takes in the records of one commit.
+// addCommit applies the catalog records of one commit, and decides how long the steps of the views that they drop or redefine may run.
 func (d *definitions) addCommit(records []*catalog.Record) {
 	var added []*supersession
 	hasDrop := false
@@ -150,7 +158,8 @@ func (d *definitions) addCommit(records []*catalog.Record) {
 	}
 }
 
-// addRecord takes in the definition or the drop of a relation. It returns the supersession that the record causes, or nil.
+// addRecord applies a catalog record that defines or drops a relation. If the record drops a materialized view or changes how its rows are
+// computed, addRecord returns a supersession that describes it, and otherwise nil.
 func (d *definitions) addRecord(r *catalog.Record) *supersession {
 	l := d.lineageOf(r.ID)
 	before := l.newest
@@ -184,7 +193,7 @@ func (d *definitions) define(l *lineage, rel *catalog.Relation) {
 	}
 }
 
-// prune forgets dropped relations that nothing needs any more.
+// prune forgets the dropped relations whose history a record has removed from the catalog.
 func (d *definitions) prune(ids []delta.RelationID) {
 	for _, id := range ids {
 		d.pruned[id] = true
@@ -200,7 +209,8 @@ func (d *definitions) prune(ids []delta.RelationID) {
 	}
 }
 
-// changesInputs reports whether a commit supersedes views by changing their inputs, or by an erasure.
+// changesInputs reports whether the catalog records of a commit erase a key, or define a type or a relation that views may read. Views that
+// the same commit redefines are then redefined as a consequence, and not at a user's request.
 func changesInputs(records []*catalog.Record) bool {
 	return slices.ContainsFunc(records, func(r *catalog.Record) bool {
 		rel := r.Relation
@@ -209,7 +219,8 @@ func changesInputs(records []*catalog.Record) bool {
 	})
 }
 
-// findPresent returns the newest definition of the relation or of its last successor, or nil if that is dropped.
+// findPresent returns the relation's newest definition. If the relation has been replaced, it follows the replacements to the last one. It
+// returns nil if that relation is dropped.
 func (l *lineage) findPresent() *catalog.Relation {
 	for l.newest == nil && l.successor != nil {
 		l = l.successor
@@ -217,7 +228,9 @@ func (l *lineage) findPresent() *catalog.Relation {
 	return l.newest
 }
 
-// findPatience applies the rules at the top of this file to a view.
+// findPatience returns how long a step of a superseded definition of this view may run. The step must finish (never) if a remaining dependent
+// view has rows that depend on when they were computed. It gets StallTimeout if that holds only for the view itself or its replacements, or if
+// a remaining view reads rows that expire. Otherwise all rows can be computed again, and the result is 0.
 func (l *lineage) findPatience() (patience time.Duration) {
 	versions := reach((*lineage).successors, l) // the view itself and its replacements
 	affected := reach(func(v *lineage) []*lineage { return slices.Concat(v.readers, v.successors()) }, l)
@@ -240,7 +253,7 @@ func (l *lineage) successors() []*lineage {
 	return []*lineage{l.successor}
 }
 
-// readsExpiring reports whether the relation, or any from which it has been computed, has had a retention.
+// readsExpiring reports whether the relation, or any relation from which it has been computed, has ever had a retention.
 func (l *lineage) readsExpiring() bool {
 	for source := range reach(func(v *lineage) []*lineage { return v.inputs }, l) {
 		if source.expires {
@@ -250,7 +263,7 @@ func (l *lineage) readsExpiring() bool {
 	return false
 }
 
-// reach returns a relation and all that can be reached from it by following next.
+// reach returns the set of relations that can be reached by following next repeatedly, including the starting relation.
 func reach(next func(*lineage) []*lineage, from *lineage) map[*lineage]bool {
 	found := map[*lineage]bool{from: true}
 	for queue := []*lineage{from}; len(queue) > 0; queue = queue[1:] {

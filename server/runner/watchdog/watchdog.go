@@ -21,10 +21,10 @@ const (
 	StallTimeout = 30 * time.Second
 )
 
-// ErrBlocking stops a view whose step holds up the writes of tables and streams.
+// ErrBlocking is the error with which a view is stopped when its step holds up the writes of tables and streams.
 var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", StallTimeout)
 
-// ErrSuperseded stops a view whose rows nobody will read again.
+// ErrSuperseded is the error with which a step is canceled when its view is being dropped or replaced.
 var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
 
 // Watchdog cancels a slow step of a view that a later append drops or replaces (definitions.go). It reads the catalog's topic itself,
@@ -37,7 +37,7 @@ type Watchdog struct {
 	}
 }
 
-// Step is one running piece of a view's work.
+// Step is a running step of a view that the Watchdog watches, from Begin to End.
 type Step struct {
 	w   *Watchdog
 	rel *catalog.Relation
@@ -56,7 +56,8 @@ func New(l log.Log) *Watchdog {
 	return w
 }
 
-// Begin watches a step of a view until its End. blocksReaders says that readers wait for the step.
+// Begin starts to watch a step of the view rel, until the caller calls End. blocksReaders says that readers wait for the step. The Watchdog
+// stops the step by calling cancel.
 func (w *Watchdog) Begin(rel *catalog.Relation, blocksReaders bool, cancel context.CancelCauseFunc) *Step {
 	s := &Step{w: w, rel: rel, blocksReaders: blocksReaders, began: time.Now(), cancel: cancel}
 	w.mu.Lock()
@@ -90,7 +91,8 @@ func (s *Step) Pause() (resume func()) {
 	}
 }
 
-// check runs on the step's timer. It cancels the step if its view is superseded and its time is up, and otherwise lists it as slow.
+// check runs on the step's timer. It cancels the step if its view has been dropped or redefined, and the step has used up the time allowed in
+// that case. Otherwise it lists the step as slow, and restarts the timer.
 func (s *Step) check() {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
@@ -120,7 +122,8 @@ func (w *Watchdog) IsSuperseded(rel *catalog.Relation) bool {
 	return isSuperseded
 }
 
-// MayGiveUp reports whether the definition rel is superseded, and no other view depends on its remaining steps.
+// MayGiveUp reports whether the remaining steps of the definition rel may be abandoned. They may if a later catalog record drops or redefines
+// the view, and no other view needs those steps to finish.
 func (w *Watchdog) MayGiveUp(rel *catalog.Relation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -128,7 +131,8 @@ func (w *Watchdog) MayGiveUp(rel *catalog.Relation) bool {
 	return patience != never
 }
 
-// IsDropped reports whether a later catalog record drops the view without a successor, so that nobody needs its rows or its state.
+// IsDropped reports whether a later catalog record drops the view without replacing it, and no other view needs its steps to finish. Nobody
+// then needs its rows or its state.
 func (w *Watchdog) IsDropped(rel *catalog.Relation) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -160,13 +164,14 @@ func (w *Watchdog) Interrupt(timeout time.Duration, cause error) {
 	}
 }
 
-// StallError ends a wait for the views when a slow step blocks it.
+// StallError is the error of WaitUnlessStalled when a view's step has kept readers waiting for too long.
 type StallError struct{ err *errs.Error }
 
 func (e StallError) Error() string { return e.err.Error() }
 func (e StallError) Unwrap() error { return e.err }
 
-// WaitUnlessStalled calls wait, and cancels its context with a StallError as soon as findStalled finds a view.
+// WaitUnlessStalled calls wait, and cancels it with a StallError as soon as a view's step has kept readers waiting for timeout. Only the views
+// for which isRelevant returns true count.
 func (w *Watchdog) WaitUnlessStalled(ctx context.Context, timeout time.Duration, isRelevant func(*catalog.Relation) bool, wait func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
