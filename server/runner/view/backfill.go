@@ -13,62 +13,68 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A Backfill is the first computation of a new or replaced view, in a task of its own, before the definition commits. The rows of a new
-// view are staged: they are stored, but hidden from queries. A replacement instead collects its difference from the old view's rows. When
-// the definition commits, the view's own task adopts the circuit and those rows.
+// A Backfill is the first computation of a new or replaced view. It runs in a task of its own, before the definition commits. The rows of
+// a new view are staged: they are stored, but hidden from queries. For a replacement, the backfill instead collects the difference
+// between the new result and the old view's rows. When the definition commits, the task that maintains the view adopts the circuit,
+// together with the staged rows or the difference.
 
 // catchUpSteps is the number of steps after which a backfill counts as caught up, even if more ticks have come.
 const catchUpSteps = 8
 
-// Backfill computes a view before the view's definition is in the log. Its first step reads a version, and its later steps
-// take the ticks after that version. The view's own task adopts the result in the tick that contains the definition. Nothing depends on the
-// backfill until then, so a crash loses only work.
+// Backfill computes a view before the view's definition is in the log. Its first step reads all input rows from a snapshot of the
+// database (a version.Version), and its later steps apply the ticks after that snapshot. The task that maintains the view takes over the
+// result in the tick that contains the definition. Nothing depends on the backfill until then, so a crash loses only work.
 type Backfill struct {
 	task *Task
 	view *view
 	Rel  *catalog.Relation
-	// replaces is set when a running view has the same id. The difference from that view's rows is then collected in
-	// view.pending.
+	// replaces is set when a running view has the same id. The backfill then stores no rows, and collects in view.pending the difference
+	// between its result and the running view's rows.
 	replaces bool
-	// donor is the view whose state the backfill may reuse, or nil.
+	// donor is the task of an existing view whose operator state the backfill may copy instead of computing it, or nil.
 	donor *Task
-	// from holds the version that the first step reads, until that step has ended. since is that version's Position.
+	// from keeps open the snapshot of the database that the first step reads, until that step has ended. since is the snapshot's Position.
 	from  *views.Held[*version.Version]
 	since log.Position
-	// outdated is set when an input has lost rows without a retraction since the backfill began, because they expired or because all rows of
-	// an append-only input were replaced. The result is then not adopted.
+	// outdated is set when an input has lost rows without retracting them since the backfill began. That happens when rows expire, and when
+	// all rows of an append-only input are replaced. The backfill's result is then discarded.
 	outdated bool
-	// staged has the computed rows, which queries do not see until they are adopted. It is nil if replaces is set.
+	// staged has the computed rows, which are hidden from queries until the definition commits. It is nil if replaces is set.
 	staged viewstore.Rows
 	steps  int
-	// ended is set once the view has been adopted or discarded.
+	// ended is set once the result has been handed over to the view's task, or has been discarded.
 	ended bool
 
 	ctx    context.Context
 	Cancel context.CancelFunc
 	err    error
-	// Ready gets err when the backfill has caught up or has failed.
+	// Ready receives nil when the backfill has caught up with the log, or the error with which it has failed.
 	Ready chan error
 }
 
-// NewBackfill compiles the definition rel in a transaction's catalog. It returns nil if the view needs no backfill.
+// NewBackfill compiles the view definition rel against snap, the catalog of the transaction that defines it. It returns nil if the view
+// needs no backfill.
 func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backfill, error) {
-	if o.WithoutViews { // In this mode no view is even compiled.
+	// With --without-views, no view is even compiled.
+	if o.WithoutViews {
 		return nil, nil
 	}
 	v := new(view).open(o, rel, snap)
-	if v.stopCause != nil || v.isRecomputed() { // Without an incremental form, each step runs the whole query anyway.
+	// A view without an incremental form needs no backfill, because each of its steps runs the whole query anyway.
+	if v.stopCause != nil || v.isRecomputed() {
 		return nil, v.stopCause
 	}
-	if committed, ok := o.Catalog.Current().ByID(rel.ID); ok && v.hasSameRowsAs(committed) { // A REVOKE must not wait for a slow view.
+	// A definition that leaves the rows unchanged needs no backfill. A statement such as REVOKE must not wait for a slow view.
+	if committed, ok := o.Catalog.Current().ByID(rel.ID); ok && v.hasSameRowsAs(committed) {
 		return nil, nil
 	}
 	v.role = backfilling
 	return &Backfill{view: v, Rel: rel, Ready: make(chan error, 1)}, nil
 }
 
-// Begin starts the backfill in the new task k. Its first step reads the version from, and Begin takes over the caller's reference to it.
-// donor is the view whose state may be reused, or nil. replaces says that a running view has the same id.
+// Begin starts the backfill in the new task k. The parameter from is the snapshot of the database that the first step reads, and Begin
+// takes over the caller's reference to it. donor is the task of a view whose operator state may be copied, or nil. The parameter replaces
+// is true if a running view has the same id.
 func (b *Backfill) Begin(ctx context.Context, k, donor *Task, from *views.Held[*version.Version], replaces bool) {
 	b.ctx, b.Cancel = context.WithCancel(ctx)
 	b.task, b.donor, b.replaces = k, donor, replaces
@@ -80,10 +86,11 @@ func (b *Backfill) Begin(ctx context.Context, k, donor *Task, from *views.Held[*
 	k.Describe()
 }
 
-// Definitions returns the relations that the view's query reads in its transaction.
+// Definitions returns the relations that the view's query reads, as the transaction that creates the view sees them.
 func (b *Backfill) Definitions() []*catalog.Relation { return b.view.definitions }
 
-// Discard frees the view and removes its staged rows, unless it was adopted. b may be nil.
+// Discard frees the backfill's circuit and removes the rows that it has stored. It does nothing if b is nil, or if the result has already
+// been handed over or discarded.
 func (b *Backfill) Discard() error {
 	if b == nil || b.ended {
 		return nil
@@ -99,13 +106,13 @@ func (b *Backfill) Discard() error {
 func (b *Backfill) end() {
 	b.Cancel()
 	if b.from != nil {
-		_ = b.from.Release() // It only closes snapshots.
+		_ = b.from.Release() // Release only closes snapshots, so its error is ignored.
 	}
 	b.ended, b.from, b.task.v = true, nil, nil
 }
 
-// adopt takes over the view that the backfill of the step's definition has computed. It returns nil, and discards the backfill, unless the
-// backfill has exactly the rows that computing the definition now would produce.
+// adopt takes over the circuit and the rows that a backfill has computed for the definition in the step t. If there is no backfill, or if
+// computing the definition in this step might give other rows, adopt discards the backfill and returns nil.
 func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, error) {
 	fill, rel := t.Definition.Fill, t.Definition.After
 	isComplete := fill != nil && fill.err == nil && fill.steps > 0 && !fill.outdated
@@ -153,7 +160,7 @@ func (b *Backfill) takeStep(t *Step) {
 	}
 }
 
-// fill is the backfill's first step, which computes the view from the version b.from.
+// fill is the backfill's first step, which computes the view from all input rows in the snapshot b.from.
 func (b *Backfill) fill(t *Step) error {
 	from, v := b.from, b.view
 	b.from = nil
@@ -165,9 +172,11 @@ func (b *Backfill) fill(t *Step) error {
 		return err
 	}
 	v.program.DetachFinerTiers()
-	b.task.scheduler.LetGo() // The donor and the input views need not wait for the long computation.
+	// The view whose state was copied and the input views may advance again, so they do not wait for the long computation below.
+	b.task.scheduler.LetGo()
 	v.updateAccount()
-	v.failsOnFault = !b.Rel.SkipsFaults() // a failing row makes the statement that creates the view fail
+	// A row on which the query fails makes the statement that creates the view fail, unless the view skips such rows.
+	v.failsOnFault = !b.Rel.SkipsFaults()
 	defer func() { v.failsOnFault = false }()
 	if !b.replaces {
 		return v.compute(b.ctx, viewstore.ReadingOf(from.Value), b.storeDelta)
@@ -178,7 +187,9 @@ func (b *Backfill) fill(t *Step) error {
 	return v.pending.Compact(b.ctx)
 }
 
-// inheritState copies the state of the sub-plans that the new view shares with the running view b.donor, which takes no step meanwhile.
+// inheritState copies the state of the sub-plans that the new view shares with the running view b.donor, so that they need not be
+// computed. The scheduler runs no step of b.donor meanwhile. The copy is only an optimization, and is skipped if it could change the
+// result or does not fit into memory.
 func (b *Backfill) inheritState() error {
 	if b.donor == nil {
 		return nil
@@ -196,8 +207,8 @@ func (b *Backfill) inheritState() error {
 	return b.view.program.Inherit(old.program)
 }
 
-// step applies the ticks that came after the first step. For a replacement it also subtracts the changes of the replaced view, so that
-// view.pending stays the difference from the stored rows.
+// step applies ticks that came after the backfill's first step. If the backfill replaces a running view, step also subtracts that view's
+// changes in those ticks, so that view.pending remains the new result minus the stored rows.
 func (b *Backfill) step(t *Step) error {
 	v := b.view
 	for _, in := range t.Inputs {
@@ -253,7 +264,8 @@ func (b *Backfill) storeResult() error {
 	return nil
 }
 
-// storeOutput passes the output d of a step to storeDelta, together with the output that has overflowed into view.pending during that step.
+// storeOutput passes the output d of a step to storeDelta. If the step's output was too large for memory, the circuit has moved some of
+// it to view.pending, and storeOutput passes that part on too.
 func (b *Backfill) storeOutput(d delta.Delta) error {
 	v := b.view
 	if b.replaces || v.pending == nil {
@@ -271,8 +283,8 @@ func (b *Backfill) storeOutput(d delta.Delta) error {
 	})
 }
 
-// storeDelta stores a change of the view's result: in view.pending for a replacement, and otherwise as staged rows in the
-// heap or the column store.
+// storeDelta stores a change of the view's result. For a replacement it adds the change to view.pending. For a new view it writes the
+// rows to the view's store, where they are hidden from queries until the definition commits.
 func (b *Backfill) storeDelta(d delta.Delta) error {
 	if b.replaces {
 		return b.view.pending.Add(d, 1)

@@ -13,12 +13,15 @@ import (
 	"github.com/miracledb/miracledb/server/runner/watchdog"
 )
 
-// This file does the circuit's share of a step. stepCircuit passes the step's changes to a running circuit. compute fills an empty circuit,
-// which means that it computes the state from all rows of the inputs. Both give their output to emit, which writes it to the view's stored
-// rows and queues it for the views that read this one. The batch b has the step's writes to the heap of views. It is nil in a replay of a
-// step that the heap already contains.
+// This file runs a view's circuit during a step. stepCircuit passes the step's changes to a running circuit. compute fills an empty
+// circuit, which means that it computes the state from all rows of the inputs. Both give their output to emit, which writes it to the
+// view's stored rows and queues it for the views that read this view.
+//
+// Throughout the file, the batch b collects the step's writes to the heap, the key-value store that has the views' rows. b is nil when
+// the step is replayed after a restart and the heap already contains its writes.
 
-// stepCircuit steps a running circuit with the changes of a step, and emits its output. b is nil when the heap already contains the step.
+// stepCircuit passes the input changes of the step t to a running circuit, and emits the circuit's output. b is nil in a replay of a step
+// whose output is already stored.
 func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if !v.needsStepTo(t.To) {
@@ -36,8 +39,9 @@ func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 	})
 }
 
-// runQuery is stepCircuit for a view without an incremental form. Its query needs all relations as of the end of the step, so if the step
-// has no version to read them from, the view loses its state, and is computed in the next step that has one.
+// runQuery is stepCircuit for a view without an incremental form, which runs its whole query in each step. The query needs a snapshot of
+// all relations at the end of the step. If the step has no such snapshot, a view whose result may have changed loses its state, and is
+// computed in the next step that has a snapshot.
 func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if b == nil || !t.isReadable() {
@@ -46,7 +50,8 @@ func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error 
 		}
 		return nil
 	}
-	// The circuit only needs to know whether an input has changed, so the first chunk with rows is enough.
+	// The query reads its inputs from the snapshot, and the circuit only needs to know which of them have changed. It is therefore enough to
+	// pass the first non-empty chunk of each input's changes.
 	deltas := changes.Deltas{}
 	for _, in := range t.findChanged(v) {
 		for i := 0; i < len(in.chunks) && deltas[in.rel.ID].Len() == 0; i++ {
@@ -84,7 +89,9 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	}
 	v.updateAccount()
 	t.watermarkRuns = append(t.watermarkRuns, v.program.TakeRuns()...)
-	t.addOutput(v.program.Expired()) // Expired rows never cancel a delete in v.pending, so they bypass it: see ivm.Program.ExpiresFirst.
+	// The rows of expired time buckets go straight to the views that read this view. They can bypass the output that is buffered in
+	// v.pending, because they never cancel a delete there: see ivm.Program.ExpiresFirst.
+	t.addOutput(v.program.Expired())
 	if v.pending != nil {
 		defer d.Release()
 		return k.fail(ctx, errs.Guard(func() error { return v.pending.Add(d, 1) }))
@@ -92,7 +99,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	return k.emit(ctx, d, true, t, b)
 }
 
-// addOutput takes over a delta and queues it for the views that read this view. It ignores the delta if no task reads the view.
+// addOutput takes ownership of the delta d and queues it for the views that read this view. It ignores d if no task reads the view.
 func (t *Step) addOutput(d delta.Delta) {
 	if d.Len() == 0 || !t.IsRead {
 		return
@@ -103,7 +110,7 @@ func (t *Step) addOutput(d delta.Delta) {
 	t.output[d.Relation] = d
 }
 
-// flushOutput passes the queued output to the changes.Buffer, as one chunk of the view's change.
+// flushOutput moves the output that addOutput has queued to the changes.Buffer, from which other views read this view's changes.
 func (k *Task) flushOutput(t *Step) error {
 	output := t.output
 	t.output = nil
@@ -113,8 +120,9 @@ func (k *Task) flushOutput(t *Step) error {
 	return k.o.Changes.Add(k.v.rel.ID, changes.Chunk{Tick: t.Ticks.To}, output)
 }
 
-// emit takes over a change of the view, or a piece of one, and stores and passes it on. last is set for the last piece of the step. An
-// append-only view has no weights, so its rows are repeated, which can make further pieces.
+// emit takes ownership of d, which is some or all of the view's output in a step. It stores d and queues it for the views that read this
+// view. last is true for the step's last delta. An append-only view stores no weights, so emit repeats each row as often as its weight
+// says, which may divide d into several deltas.
 func (k *Task) emit(ctx context.Context, d delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
 	if !k.v.rel.AppendOnly || d.Len() == 0 {
 		return k.emitPiece(ctx, d, last, t, b)
@@ -128,7 +136,7 @@ func (k *Task) emit(ctx context.Context, d delta.Delta, last bool, t *Step, b *v
 	})
 }
 
-// write writes rows of the view to the heap, and adds them to the step's output.
+// write applies the delta d to the view's stored rows, unless b is nil, and queues d for the views that read this view.
 func (k *Task) write(ctx context.Context, d delta.Delta, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if d.Len() == 0 {
@@ -154,8 +162,9 @@ func (k *Task) write(ctx context.Context, d delta.Delta, t *Step, b *viewstore.B
 	return nil
 }
 
-// compute fills the circuit if it has no state and the relations can be read at the end of the step. It then emits v.pending, which has the
-// difference from the stored rows, or the output that has overflowed during the step.
+// compute computes the circuit's state from all input rows, if the circuit is empty and the inputs can be read as of the end of the step.
+// It then emits v.pending. After such a computation, v.pending is the result minus the stored rows. After an ordinary step, it has any
+// output that was buffered during the step.
 func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err error) {
 	v := k.v
 	if t.Version != nil {
@@ -215,10 +224,12 @@ func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 	return nil
 }
 
-// emitPiece emits one piece of a change, together with the watermarks of its rows. Any other queued output is passed on with the last piece.
+// emitPiece writes one of the deltas into which a step's output is divided, and passes it to the views that read this view, together with
+// the watermarks that belong to its rows. Any other queued output is held back until the step's last delta, for which last is true.
 func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
 	if last {
-		t.addOutput(t.watermarkRuns.TakeFirst(k.v.rel.ID, 0, true)) // all remaining watermarks of the step
+		// The last delta carries all remaining watermarks of the step.
+		t.addOutput(t.watermarkRuns.TakeFirst(k.v.rel.ID, 0, true))
 		return k.write(ctx, piece, t, b)
 	}
 	count := int64(0)
@@ -227,7 +238,8 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 	}
 	runs := t.watermarkRuns.TakeFirst(k.v.rel.ID, count, false)
 	rest := t.output
-	if rest[k.v.rel.ID].Len() > 0 { // The queued rows precede the piece, so write must flush them first.
+	// Queued rows of the view itself precede this delta, so they stay in t.output, and write flushes them first.
+	if rest[k.v.rel.ID].Len() > 0 {
 		rest = nil
 	} else {
 		t.output = nil
@@ -241,8 +253,8 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 	return err
 }
 
-// noteComputed records that the view was computed from its inputs. The rows that it read count towards the next checkpoint, because a
-// restart before that checkpoint would read them again.
+// noteComputed records that the step t has computed the view from its inputs. The rows that were read bring the next checkpoint forward,
+// because a restart before that checkpoint would have to read them again.
 func (k *Task) noteComputed(t *Step) {
 	k.changedAt, k.v.computedAt = t.To, t.To
 	k.o.UnsavedRecords.Add(k.v.stats.read.Load())

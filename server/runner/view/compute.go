@@ -19,11 +19,12 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// This file runs a view's query over all rows of its inputs, as opposed to their changes. That fills an empty circuit with its state, and
-// is each step of a view that has no incremental form. The inputs are read through a viewstore.Reading, which shows them as of one
-// Position.
+// This file runs a view's query over all rows of its inputs, as opposed to their changes. There are two uses: compute builds the state of
+// an empty circuit, and query runs in each step of a view that has no incremental form. Both read the inputs through a viewstore.Reading,
+// which shows them as of one Position.
 
-// read calls fn with the relations as of the end of a step, which must have a version. own supplies the rows of the task's view.
+// read calls fn with all relations as of the end of the step t, whose snapshot t.Version must not be nil. That snapshot lacks the task's
+// own view, whose rows are read through the parameter own instead.
 func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error {
 	columns, err := k.o.Columnar.DerivedSnapshot()
 	if err != nil {
@@ -48,8 +49,8 @@ func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error
 	return columns.Close()
 }
 
-// compute fills the view's new circuit from its inputs, and passes the view's rows to yield in pieces. A piece is valid
-// only during the call. This is the only place where a view is computed from its inputs: backfills, recovery and
+// compute builds the state of the view's empty circuit from all rows of its inputs, and passes the resulting rows to yield in batches. A
+// batch is valid only during the call. This is the only place where a view is computed from its inputs: backfills, recovery and
 // verification all use it.
 func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
 	for _, id := range v.program.Unread() {
@@ -107,7 +108,9 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 		return err
 	}
 	options := ivm.RunOptions(ctx)
-	if !v.o.Replicated || !ivm.ShowsHashOrder(node) { // Spilling changes the row order, differently on each member.
+	// In a cluster, a query whose result depends on the order of a hash table must not spill to disk. Spilling changes that order, and does
+	// so differently on each member.
+	if !v.o.Replicated || !ivm.ShowsHashOrder(node) {
 		options.Spill = v.spillTerms()
 	}
 	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), options)

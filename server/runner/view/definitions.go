@@ -10,8 +10,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A circuit keeps running when ALTER changes a relation that it reads, but the same query may then compile to another plan, which
-// cannot read the circuit's checkpoint. A checkpoint therefore holds the outdated definitions that its circuits were compiled with.
+// This file lets a view load its checkpoint after ALTER has changed a relation that it reads. The circuit keeps running after such a
+// change, but at the next start the same query may compile to another plan, which cannot load the saved state. A checkpoint therefore
+// includes the outdated definitions with which each circuit was compiled (findOutdated), and a start can compile the view with them again
+// (openWith).
 
 // AppendDefinitionsRead appends to list the relations that a view's query reads, directly or through plain views.
 func AppendDefinitionsRead(list []*catalog.Relation, view *catalog.Relation, snap *catalog.Snapshot) []*catalog.Relation {
@@ -26,8 +28,8 @@ func AppendDefinitionsRead(list []*catalog.Relation, view *catalog.Relation, sna
 	return list
 }
 
-// findOutdated returns the definitions that the view's circuit was compiled with and that have another version in snap.
-// The view's own definition is among them if its text has changed.
+// findOutdated returns those definitions with which the view's circuit was compiled that have since been changed in the catalog snap. The
+// result includes the view's own earlier definition if the text of its query has changed.
 func (v *view) findOutdated(snap *catalog.Snapshot) []*catalog.Relation {
 	list := slices.DeleteFunc(slices.Clone(v.definitions), func(r *catalog.Relation) bool { return r.Version == snap.Version(r.ID) })
 	if v.compiledFrom.Query != v.rel.Query {
@@ -36,9 +38,9 @@ func (v *view) findOutdated(snap *catalog.Snapshot) []*catalog.Relation {
 	return list
 }
 
-// findCandidates returns the sets of earlier definitions with which Restore tries to recompile the plan that wrote a view's checkpoint. The
-// first set has only the inputs' definitions. The view's own earlier query is added only in the second set, because it may name a type that
-// has been renamed since.
+// findCandidates returns the sets of outdated definitions with which Restore tries, in turn, to reproduce the plan that wrote a view's
+// checkpoint. The parameter earlier has the definitions that the checkpoint has saved. The first set has only those of the inputs. Only
+// the second set adds the view's own earlier query, because that query may name a type that has been renamed since.
 func findCandidates(earlier []*catalog.Relation, view delta.RelationID) (lists [][]*catalog.Relation) {
 	inputs := slices.DeleteFunc(slices.Clone(earlier), func(r *catalog.Relation) bool { return r.ID == view })
 	if len(inputs) > 0 {
@@ -50,8 +52,8 @@ func findCandidates(earlier []*catalog.Relation, view delta.RelationID) (lists [
 	return lists
 }
 
-// freeName frees the name of the earlier definition r in snap: if another relation has taken that name, freeName returns a catalog in which that
-// relation is renamed.
+// freeName returns a catalog in which the outdated definition r can be restored under its old name. If another relation in snap has taken
+// that name, the result is a copy of snap in which the other relation is renamed. Otherwise it is snap.
 func freeName(snap *catalog.Snapshot, r *catalog.Relation) (*catalog.Snapshot, error) {
 	other, taken := snap.In(max(r.Database, catalog.DatabaseID)).Lookup(r.Schema, r.Name)
 	if !taken || other.ID == r.ID {
@@ -79,7 +81,8 @@ func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
 		if snap, err = snap.With(&catalog.Record{ID: r.ID, Version: snap.Version(r.ID) + 1, Relation: r}); err != nil {
 			return err
 		}
-		r.Version = version // keep the old version number, so that the next checkpoint saves this definition too
+		// The definition keeps its old version number, so that it still counts as outdated and the next checkpoint saves it too.
+		r.Version = version
 	}
 	v.open(k.o, &source, snap)
 	v.rel = current

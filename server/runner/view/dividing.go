@@ -12,20 +12,22 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// This file chooses the sizes at which a circuit divides its work: into pieces, which are batches of rows that pass through the circuit one
-// at a time, so that a large change fits into memory, and into partitions by key, so that a large state can be stepped in parallel.
+// This file sets the size limits that keep a step within memory. A circuit divides a large input into pieces, which are batches of rows
+// that pass through it one at a time. It divides a large state into partitions by key, which it can process in parallel. Output that is
+// too large for memory overflows into a buffer that can spill to disk (withOverflow).
 
 const (
-	// A circuit takes a large change in pieces of 1/pieceShare of the views' memory.
+	// A circuit processes a large input in batches whose size is 1/pieceShare of the memory pool that all views share.
 	pieceShare = 64
-	// A step keeps its result in memory up to 1/outputShare of the free memory, because consolidating and writing the result take several copies.
+	// A step keeps its output in memory only up to 1/outputShare of the pool's free memory, because consolidating and writing the output
+	// makes several copies of it.
 	outputShare = 16
 	// minPartitionedBytes is the size of state at which an operator is split into partitions by key. A smaller state is quick to save, and
 	// parallel steps would gain less than distributing the rows costs. Each partition allocates spare capacity, so operators are split only
 	// if the views' memory is at least partitionShare times minPartitionedBytes.
 	minPartitionedBytes = 16 * limit.MiB
 	partitionShare      = 16
-	// minParallelRows is the number of rows from which the partitions of an operator are stepped side by side.
+	// minParallelRows is the least number of input rows for which the partitions of an operator are processed in parallel.
 	minParallelRows = 2048
 )
 
@@ -52,10 +54,12 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 	return processors.WithOverflow(ctx, processors.Overflow{Bytes: int(held), Take: func(b processors.Batch) error {
 		size += limit.Bytes(b.Footprint())
 		ordinary := v.plausibleChangeSize()
-		if v.program.Class != ivm.Incremental { // Its whole result may come in one step, however the input was divided.
+		// A view that is not fully incremental may emit its whole result in one step, however small the step's input is.
+		if v.program.Class != ivm.Incremental {
 			ordinary += inputFactor * measureInputs()
 		}
-		if (size-ordinary)/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() { // a runaway cross join must not fill the disk
+		// The output is limited for each append in the step, so that a runaway query, such as a cross join, cannot fill the disk.
+		if (size-ordinary)/limit.Bytes(max(v.appends, 1)) > v.o.Memory.Limit() {
 			return v.o.Memory.Exhausted("one change of the view", size)
 		}
 		if v.pending == nil {
@@ -66,9 +70,9 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 	}})
 }
 
-// plausibleChangeSize returns the size up to which one change is plausible for this view: a multiple of its stored rows and its state. That
-// covers replacing all its rows, or one more match for each row in a join's state. The limits that stop a runaway query start from this
-// size.
+// plausibleChangeSize returns the size up to which the output of one step is plausible for this view, which is a multiple of the size of
+// its stored rows and its state. That is enough to replace all rows, or to find one more match for each row in a join's state. The limits
+// that stop a runaway query are added on top of this size.
 func (v *view) plausibleChangeSize() limit.Bytes {
 	const proportion, rowBytes = 4, 64
 	stored := v.o.Views.Stats(v.rel.ID)
@@ -79,8 +83,9 @@ func (v *view) plausibleChangeSize() limit.Bytes {
 	return proportion * size
 }
 
-// needsSmallTicks reports whether only few appends should be merged into one step of this view. That is so if the step's memory grows with
-// the rows that joins and table functions produce, and running out of memory would stop the view, or a view that reads it, permanently.
+// needsSmallTicks reports whether only a few appends should be merged into one step of this view. Two things must hold. The step's memory
+// grows with the rows that joins and table functions produce. And running out of memory would permanently stop this view or a view that
+// reads it.
 func (v *view) needsSmallTicks() bool {
 	if v.phase == stopped {
 		return false

@@ -26,18 +26,18 @@ type Env struct {
 	Store      *viewstore.Store
 	Watch      *watchdog.Watchdog
 	Merging    mergeLimiter
-	// UnsavedRecords counts the records that a restart would read again.
+	// UnsavedRecords counts the log records and input rows that a restart would read again, because no checkpoint covers them yet.
 	UnsavedRecords atomic.Int64
 
 	storeCache storeCache
 	routes     routes
 	// repaired says that the server has run with --without-views since the newest checkpoint.
 	repaired bool
-	// stops has, for each view that was replaced after it had stopped, the Positions at which a replay must stop it again (stops.go).
+	// stops has the Positions at which views had stopped before they were replaced. A replay must stop them there again (stops.go).
 	stops map[delta.RelationID][]recordedStop
 }
 
-// Open completes an Env that has its Options, Replay and Neighbours.
+// Open initializes the rest of an Env whose fields Options, Replay and Neighbours the caller has set.
 func (o *Env) Open() (err error) {
 	o.Watch = watchdog.New(o.Log)
 	o.Merging.start(o.Memory)
@@ -48,24 +48,26 @@ func (o *Env) Open() (err error) {
 	return o.noteRepair()
 }
 
-// SharedMemory returns how much of the views' pool belongs to no single view.
+// SharedMemory returns how much of the views' memory pool belongs to no single view. That is the cache for state that was evicted to
+// disk.
 func (o *Env) SharedMemory() limit.Bytes { return o.storeCache.size() }
 
 // Place is a task's handle on the scheduler. The task calls it during its steps.
 type Place interface {
-	// NoteCompiled reports that the task has compiled a Definition, and whether the view has no incremental form.
+	// NoteCompiled tells the scheduler that the task has compiled a Definition. isRecomputed is true if the view has no incremental form.
 	NoteCompiled(isRecomputed bool)
 	// LetGo lets the task's input views take their next steps. Until then, an input view whose state the task inspects waits for the task.
 	LetGo()
 	// IsNewest reports whether a tick is the newest.
 	IsNewest(schedule.Tick) bool
-	// FitState evicts state of any view, this one included, until all fits into memory. If that is impossible, it stops a view.
+	// FitState evicts operator state of any view, this one included, to disk until the state of all views fits into memory. If that is
+	// impossible, it stops a view. isSlow says that the caller's step is expected to be slow, and so can afford to evict in advance.
 	FitState(isSlow bool)
 }
 
 // Neighbours is a task's access to the tasks of all views.
 type Neighbours interface {
-	// Find returns the task of a view in the newest catalog, or nil. List returns all tasks, each after those that it reads.
+	// Find returns the task of a view in the newest catalog, or nil. List returns all tasks, each after the tasks of its input views.
 	Find(delta.RelationID) *Task
 	List() []*Task
 	// NeedsRoom reports whether the next steps may need more memory than is free.

@@ -12,8 +12,9 @@ import (
 // An erasure removes all events of one key from a keyed stream. The views over that stream cannot retract events, so each is computed again
 // with a new circuit.
 
-// inheritUnerased speeds up the computation that follows the erasure of a key: the new circuit takes over the GROUP BY groups of all other
-// keys from the view old, which may be nil. This is only an optimization, so it is skipped if anything besides the erasure has happened.
+// inheritUnerased speeds up the recomputation of a view after all events of one key were erased from its input. The new circuit takes
+// over the GROUP BY state of all other keys from old, which is the view before the erasure, or nil. This is only an optimization, so it
+// is skipped if anything besides the erasure has changed the view's definition or input.
 func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	v := k.v
 	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() {

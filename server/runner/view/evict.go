@@ -12,31 +12,33 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// When the views' memory runs short, a view evicts the state of its circuit to a store of its own, which is a Pebble database (lsm.Map). A
-// view that is idle can also be suspended, which closes that store until its next step. The stores of all views share one cache.
+// This file moves operator state to disk when the memory pool that all views share runs short. It has two levels. Eviction moves a
+// circuit's state to the view's own state store, a Pebble database (lsm.Map), which itself needs some memory. Suspension also closes that
+// store until the next use, and so frees its memory too. The state stores of all views share one cache.
 
-// The sizes that govern eviction. A share of N stands for 1/N of the views' memory pool.
+// These constants size the eviction of state to disk. A constant whose name ends in Share, with the value N, stands for 1/N of the memory
+// pool that all views share.
 const (
-	// minEvictionShare is the smallest state that is worth evicting. It exceeds storeShare, the memory that the view's store
-	// on disk needs, so that an eviction frees memory. A smaller state moves only when its store is suspended too.
+	// minEvictionShare gives the size of the smallest state that is worth evicting. That size exceeds the memory that the view's store on
+	// disk needs (storeShare), so that an eviction frees memory. A smaller state is evicted only if its store is then closed too.
 	minEvictionShare = 16
 	storeShare       = 32
-	// largeShare is the size from which the state of one key is read in parts.
+	// largeShare gives the size from which the state of a single key is read from disk in several parts instead of at once.
 	largeShare = 256
-	// cacheShare and filterShare are the sizes of the cache and of the filter of keys that the stores share.
+	// cacheShare and filterShare give the sizes of the block cache and of the key filter, which the state stores of all views share.
 	cacheShare  = 8
 	filterShare = 10
 	// maxStoreMemory bounds the memtables of one view's store.
 	maxStoreMemory = 128 * limit.MiB
 	maxStoreCache  = 4 * limit.GiB
 	maxStoreFilter = limit.GiB
-	// minSuspendBytes is the smallest state that is worth the files of a store, even if that store is then suspended and takes no memory.
+	// minSuspendBytes is the least memory that suspending a view must free. A smaller gain does not justify creating the files of a store.
 	minSuspendBytes = 64 * limit.KiB
 )
 
 func (o *Env) storeMemory() limit.Bytes { return min(o.Memory.Limit()/storeShare, maxStoreMemory) }
 
-// storeCache is the cache of the views' stores. It takes memory only while some view has a store.
+// storeCache is the cache that the on-disk stores of evicted state share. It takes memory only while some view has such a store.
 type storeCache struct {
 	mu      sync.Mutex
 	cache   *lsm.Cache
@@ -44,7 +46,8 @@ type storeCache struct {
 	account limit.Account
 }
 
-// openStore opens a store of evicted state, which begins with the files of a checkpoint.
+// openStore opens an on-disk store for a view's evicted state. The store starts with the given files of a checkpoint, or empty if there
+// are none.
 func (o *Env) openStore(files []string) (*lsm.Map, error) {
 	c := &o.storeCache
 	c.mu.Lock()
@@ -76,7 +79,7 @@ func (c *storeCache) release() {
 	}
 }
 
-// size is the memory that the cache takes of the pool.
+// size returns the memory that the cache takes from the views' memory pool.
 func (c *storeCache) size() limit.Bytes {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +93,8 @@ func (v *view) useDisk() error {
 	return v.program.UseDisk(v.newDisk(nil), false)
 }
 
-// newDisk returns the place of the view's evicted state, which begins with the files of a checkpoint.
+// newDisk returns the settings with which the circuit evicts state to disk. The store for that state is opened on first use, and starts
+// with the given files of a checkpoint, if any.
 func (v *view) newDisk(files []string) circuit.Disk {
 	o, pool := v.o, v.o.Memory.Limit()
 	d := circuit.Disk{Least: pool / minEvictionShare, Large: pool / largeShare, Evicting: func() func() { return v.watchedStep.Pause() }}
@@ -111,21 +115,24 @@ func (v *view) newDisk(files []string) circuit.Disk {
 	return d
 }
 
-// awaitSpace repeats a write while the disk is full. A backfill fails its statement instead, and a view that is being dropped gives up.
+// awaitSpace calls write, and retries it for as long as the disk is full. It returns the error instead for a view that does not serve
+// queries yet, so that a backfill fails its statement, and for a view that is being dropped.
 func (v *view) awaitSpace(write func() error) error {
+	// The watchdog's timer is paused until the function returns, so that the wait does not count as a stalled step.
 	defer v.watchedStep.Pause()()
 	again := func(err error) bool { return vfs.Scarce(err) && v.role == serving && !v.o.Watch.MayGiveUp(v.rel) }
 	return v.o.RetryWhile(v.o.Stopping, again, write)
 }
 
-// retryingStore is the state.Backing of a view. It resumes a suspended store, and waits while the disk is full.
+// retryingStore wraps a view's on-disk store of evicted state, and implements state.Backing. It reopens the store if that was closed to
+// save memory (suspended), and waits while the disk is full.
 type retryingStore struct {
 	store *lsm.Map
 	v     *view
 }
 
-// errSuspended fails a read of a suspended store when the caller must not wait for the disk. A circuit that is asked whether it has work
-// then assumes that it has, and the step that follows reopens the store.
+// errSuspended is returned for a read of evicted state whose store is closed to save memory, if the caller must not wait for the disk.
+// That caller is asking the circuit whether it has work. The circuit then assumes that it has, and the following step reopens the store.
 var errSuspended = errors.New("the store is suspended")
 
 func (s retryingStore) resume() error {
@@ -138,7 +145,8 @@ func (s retryingStore) resume() error {
 	return s.v.awaitSpace(s.store.Resume)
 }
 
-// write resumes the store and calls do. A write that meets a full disk stays in the Map's batch, so only the commit is repeated.
+// write reopens the store if it is suspended, and calls do. If do fails on a full disk, its write remains in the store's open batch, so
+// only the commit of that batch is retried.
 func (s retryingStore) write(do func() error) error {
 	if err := s.resume(); err != nil {
 		return err
@@ -191,13 +199,13 @@ func (s retryingStore) Scan(ranges [][2][]byte, yield func(int, []byte, []byte) 
 // closeStore deletes the state that the view has evicted.
 func (v *view) closeStore() {
 	if v.store != nil {
-		_ = v.store.Close() // the next start removes any files that remain
+		_ = v.store.Close() // The next start removes any files that remain.
 		v.store = nil
 		v.o.storeCache.release()
 	}
 }
 
-// memory returns the memory of the view's state, including that of its store on disk.
+// memory returns the memory that the view's state takes, including the buffers of its on-disk store of evicted state.
 func (v *view) memory() limit.Bytes { return v.program.Memory() + v.storeMemory() }
 
 func (v *view) storeMemory() limit.Bytes {
@@ -207,7 +215,7 @@ func (v *view) storeMemory() limit.Bytes {
 	return v.o.storeMemory() + v.store.Deferred()
 }
 
-// evictableBytes is the memory that evict frees, or 0 if that is not worth an eviction.
+// evictableBytes returns the memory that evict would free, or 0 if that is too little to be worth an eviction.
 func (v *view) evictableBytes() limit.Bytes {
 	if !v.isRunning() || v.role != serving {
 		return 0
@@ -232,7 +240,7 @@ func (v *view) evict() error {
 	return err
 }
 
-// releasableBytes is the memory that suspend frees.
+// releasableBytes returns the memory that suspend would free, or 0 if that is less than minSuspendBytes.
 func (v *view) releasableBytes() limit.Bytes {
 	if !v.isRunning() || v.role != serving {
 		return 0
@@ -243,7 +251,8 @@ func (v *view) releasableBytes() limit.Bytes {
 	return 0
 }
 
-// suspend evicts a state of any size, and closes its store until the next use. So memory does not bound the number of views.
+// suspend evicts the view's state to disk however small it is, and closes the on-disk store until its next use. An idle view then takes
+// almost no memory, so memory does not limit the number of views.
 func (v *view) suspend() error {
 	if v.program.Movable() > 0 {
 		if err := v.evict(); err != nil {

@@ -14,22 +14,23 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A fault is a row on which a view's query fails. The circuit reports faults and their retractions during a step, and this file stores them
-// in the heap with the view's rows. A view that skips faults stays readable as long as it has only faults of the class version.RowFault.
-// Any other fault makes queries of the view, and of the views that read it, fail. The relation version.Failures records that.
+// A fault is a row on which a view's query fails. The circuit reports faults and their retractions during a step, and this file stores
+// them in the heap, the key-value store that also has the view's rows. A view with on_fault = 'skip' stays readable as long as all its
+// faults are of the class version.RowFault. Any other fault makes queries of the view, and of the views that read it, fail. The internal
+// relation version.Failures lists the views that are unreadable for this reason.
 
-// pendingFaults holds the changes to a view's faults that are not in the heap yet. flushFaults writes them at the end of
-// the step.
+// pendingFaults buffers a step's changes to the view's faults, which are the records of rows on which its query fails. flushFaults stores
+// the changes at the end of the step.
 type pendingFaults struct {
 	// changes has one entry for each changed fault: its key, the length of its details, and the details. It is nil
 	// until the first change.
 	changes *spill.Tally
-	// replacesStored is set when the circuit was computed from its inputs. changes then lists all faults of the circuit, and
-	// replaces the stored faults.
+	// replacesStored is set when the step has computed the circuit from all its input rows. The field changes then lists every fault of the
+	// circuit, and replaces the stored faults.
 	replacesStored bool
 }
 
-// close frees the changes. Any files that it fails to remove are removed at the next start.
+// close frees the buffered changes. Any temporary files that it fails to remove are removed at the next start.
 func (n *pendingFaults) close() {
 	if n.changes != nil {
 		n.changes.Close()
@@ -37,7 +38,8 @@ func (n *pendingFaults) close() {
 	*n = pendingFaults{}
 }
 
-// noteFault is the processors.FaultSink of the view's circuit.
+// noteFault buffers the record of a row on which the view's query has failed, or the retraction of such a record. It is the
+// processors.FaultSink of the view's circuit.
 func (v *view) noteFault(f processors.Fault) error {
 	class, stored := version.RowFault, version.Fault{Row: f.Row, Relation: f.Relation}
 	if f.Whole {
@@ -54,8 +56,8 @@ func (v *view) noteFault(f processors.Fault) error {
 	return v.faults.changes.Add(append(entry, details...), f.Weight)
 }
 
-// writeFaults applies v.faults to the heap. unknown reports that the circuit has retracted a fault that the heap never
-// had.
+// writeFaults stores the buffered changes to the view's faults, which are the records of rows on which its query fails. The result
+// unknown is true if the circuit has retracted a fault that was never stored.
 func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
 	if v.faults.replacesStored {
 		err = viewstore.RemoveFaults(b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
@@ -73,7 +75,8 @@ func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
 			}
 			key, details := entry[:version.FaultKeySize], entry[version.FaultKeySize+4:]
 			before, now, err := b.AddWeight(version.FaultsOf(v.rel.ID), key, details, weight)
-			if err == nil && now < 0 && v.readsExpiring() { // the fault has expired
+			// If a source stream has a retention, the retracted fault may have expired already. Its count is then reset to zero.
+			if err == nil && now < 0 && v.readsExpiring() {
 				_, now, err = b.AddWeight(version.FaultsOf(v.rel.ID), key, details, -now)
 			}
 			if before >= 0 && now < 0 {
@@ -93,9 +96,12 @@ func (v *view) readsExpiring() bool {
 	return slices.ContainsFunc(v.task.catalog.WithSources(v.rel), expires)
 }
 
-// expireFaults removes the skipped faults (rows on which the query has failed) that are older than the time in the tick's Orders.Faults. A
-// fault's age counts from the first such tick that finds it, because the members of a cluster meet the fault in steps that end at different
-// times. A fault in a computed result, such as a group of GROUP BY, stays for as long as the view would have had that result's row.
+// expireFaults applies the retention of a view that skips faults (rows on which its query fails). It removes the records of those faults
+// that are older than the time which the tick orders in Orders.Faults.
+//
+// A fault gets its date from the first such order that finds it, and not from the step in which it occurs, because the members of a
+// cluster end their steps at different times. A fault in a computed result, such as a group of GROUP BY, stays for as long as the view
+// would have kept that result's row.
 func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	id := k.v.rel.ID
 	until, ordered := t.Frame.Orders.Faults[id]
@@ -115,7 +121,7 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 		if isDated && isResult && !program.HasOutlived(k.v.rel, f.Seen, now) {
 			return nil
 		}
-		// Remove the fault. If it has no date yet, store it again with one.
+		// The fault is removed in either case. If it has no date yet, it has not expired, and is stored again with a date.
 		_, _, err := b.AddWeight(version.FaultsOf(id), key, nil, -f.Count)
 		if err != nil || isDated {
 			return err
@@ -135,13 +141,13 @@ func (k *Task) hasMutableRows(id delta.RelationID) bool {
 	return ok && !in.OnlyAdds()
 }
 
-// hasFaults reports whether the heap has faults of a view, which are rows on which its query has failed.
+// hasFaults reports whether a view has stored faults, which are the records of rows on which its query has failed.
 func (o *Env) hasFaults(id delta.RelationID) bool {
 	return o.Views.Stats(version.FaultsOf(id)).Rows != 0
 }
 
-// flushFaults writes the changes to the view's faults (the rows on which its query fails), and reports whether the view must be computed
-// again. b is nil when the heap already contains the step.
+// flushFaults stores the step's changes to the view's faults (the rows on which its query fails), and reports whether the view must be
+// computed again. b is nil in a replay of a step whose writes are already stored.
 func (k *Task) flushFaults(t *Step, b *viewstore.Batch) (again bool, err error) {
 	v := k.v
 	defer v.faults.close()
@@ -155,8 +161,9 @@ func (k *Task) flushFaults(t *Step, b *viewstore.Batch) (again bool, err error) 
 		k.stopView(watchdog.ErrSuperseded)
 		return false, nil
 	}
-	// The circuit has retracted a fault that the heap never had: an earlier release computed a result from a row that now fails. That result is
-	// still stored, so the view is computed again.
+	// If unknown is set, the circuit has retracted a fault that was never stored. An earlier release then computed a result from a row on
+	// which this release fails. That result is still stored, so the view is computed again, unless this step has just done so or the view has
+	// rows that cannot be computed again.
 	if err != nil || !unknown || wasComputed || k.preservesHistory(v) {
 		return false, err
 	}
@@ -170,7 +177,8 @@ func (k *Task) mayChangeFailure(t *Step) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Outcome != nil }) && k.o.Views.ChangedSince(version.Failures, t.From)
 }
 
-// noteFailing updates the view's row in version.Failures, which says whether the view can be read.
+// noteFailing updates the view's row in the internal relation version.Failures. The row exists while queries of the view must fail,
+// because the view's query, or that of one of its inputs, has failed on a row.
 func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 	v := k.v
 	own := t.Definition != nil || b.ChangesFaults
@@ -205,8 +213,9 @@ func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 	return err
 }
 
-// findFailingInput returns the Failing.Origin of the first input that is failing at the end of a step, or 0. It reads the heap as of that
-// Position, because the inputs may have advanced since.
+// findFailingInput looks for an input view that is unreadable at the end of the step t because of a failing row. It returns the id of the
+// view in which that failure originates, or 0. It reads version.Failures as of the step's end, because the inputs may have advanced
+// since.
 func (k *Task) findFailingInput(t *Step) (delta.RelationID, error) {
 	now, err := k.o.Views.Snapshot()
 	if err != nil {

@@ -20,6 +20,7 @@ func (v *view) runGuarded(ctx context.Context, work func(context.Context) error)
 	defer cancel(nil)
 	ctx, stop := v.startTiming(ctx)
 	defer stop()
+	// tryExceedPool may set Spared so that this work can exceed the memory pool. That permission ends with the work.
 	if v.role == serving {
 		defer func(spared bool) { v.account.Spared = spared }(v.account.Spared)
 	}
@@ -33,7 +34,8 @@ func (v *view) runGuarded(ctx context.Context, work func(context.Context) error)
 	if err == nil {
 		return nil
 	}
-	v.account.SetWork(0) // free the working memory at once, because another step may be waiting for it
+	// The working memory is freed at once, because another step may be waiting for it.
+	v.account.SetWork(0)
 	return cmp.Or(context.Cause(ctx), err)
 }
 
@@ -57,8 +59,9 @@ func (k *Task) stopIfPanicked(err error) bool {
 	return panicked
 }
 
-// stopView stops maintaining the view because of err, and frees its state. The stored rows stay as they are. The next step records with them
-// that the view has stopped, so that no replay steps an older checkpoint past changes that never reached the rows.
+// stopView stops maintaining the view because of err, and frees its state. The stored rows stay as they are. The next step stores a mark
+// that the view has stopped. Without that mark, a restart would load an older checkpoint, and the replay would give the circuit changes
+// that never reached the stored rows.
 func (k *Task) stopView(err error) {
 	v := k.v
 	v.release()
@@ -70,6 +73,7 @@ func (k *Task) stopView(err error) {
 	if err == ErrWithoutViews {
 		return
 	}
+	// During a shutdown, the error may be due merely to an interrupted wait, so it is not recorded as a failure of the view.
 	if k.o.Stopping != nil && k.o.Stopping.Err() != nil {
 		k.interruption = k.o.Stopping.Err()
 		return

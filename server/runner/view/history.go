@@ -14,11 +14,12 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// When rows expire from a view's inputs, the view keeps the results that it has computed from them. Such a view preserves history, and
-// computing it from the remaining input would lose rows. This file decides, when a circuit is empty, which stored rows must be kept, and
-// computes the circuit's state so that it continues from them.
+// When rows expire from a view's inputs, the view keeps the results that it has computed from them. Such a view is said to preserve
+// history, and computing it from the remaining input would lose rows. This file handles an empty circuit of such a view: recompute
+// decides which stored rows must be kept, and builds a state that continues from them. When the view is replaced under a new id,
+// inheritRows first copies the stored rows to its successor.
 
-// fillReason is the reason why a view has no state.
+// fillReason is the reason why a view's circuit has no state, and so must be computed from the view's inputs.
 type fillReason uint8
 
 const (
@@ -26,7 +27,8 @@ const (
 	stateLost fillReason = iota
 	// created means that the view is new and has no rows yet.
 	created
-	// replaced means that the view's query, or that of a downsampling view (a finer tier) that it reads, changed while the view was running.
+	// replaced means that the view was running when its query changed, or the query of a downsampling view that it reads. It is also used
+	// when all rows of an append-only input were replaced.
 	replaced
 	// replacedStopped means that the view's query changed while the view was stopped.
 	replacedStopped
@@ -37,7 +39,8 @@ const (
 // findFillReason returns the reason why the definition rel needs a new circuit. old is the view that it replaces, or nil.
 func (k *Task) findFillReason(rel *catalog.Relation, old *view, t *Step) fillReason {
 	switch {
-	case t.Version == nil && t.To.Less(k.o.Views.PositionOf(rel.ID)): // the heap has rows from after the definition
+	// This is a replay, and the stored rows are from after the definition.
+	case t.Version == nil && t.To.Less(k.o.Views.PositionOf(rel.ID)):
 		return stateLost
 	case old == nil:
 		return created
@@ -49,8 +52,8 @@ func (k *Task) findFillReason(rel *catalog.Relation, old *view, t *Step) fillRea
 	return replacedStopped
 }
 
-// recompute fills the circuit of a view that has no state, and sets v.pending to the change that the stored rows need.
-// It keeps stored rows whose input has expired, and the rows of closed windows.
+// recompute builds the state of an empty circuit from the view's inputs, and sets v.pending to the change that the stored rows need. It
+// keeps the stored rows that cannot be computed again: those whose input has expired, and those of closed windows.
 func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) error {
 	v := k.v
 	if k.mayDiverge(t, from) {
@@ -62,7 +65,9 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	}
 	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
 	keepsClosedWindows := v.keepsClosedWindows && !v.program.MayRetract(v.rel.Semantics)
-	if v.fillReason == stateLost { // No definition is being replayed, so the rules of the current release apply.
+	// v.rel.Semantics has the rules of the release that wrote the definition, which matter only when that definition is applied. After a loss
+	// of state, the rules of the current release apply.
+	if v.fillReason == stateLost {
 		keepsClosedWindows = !v.program.MayRetract(catalog.CurrentMapping)
 	}
 	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
@@ -83,8 +88,9 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		return err
 	}
 	v.pending = v.newDifference()
-	// The stored watermarks say exactly which input the rows reflect, unless the view has emitted rows beyond them. Otherwise the circuit is
-	// shown each stored row, and decides whether to keep it.
+	// If watermarks were stored with the rows, they say exactly which input those rows reflect, and the view resumes from them. That does not
+	// hold if the view has emitted further rows since (Beyond). In that case, or without watermarks, the circuit is given each stored row
+	// below, and decides whether to keep it.
 	if progress != nil && progress.Beyond == 0 {
 		return k.resume(ctx, t, from, progress, v.pending.AddResult)
 	}
@@ -119,7 +125,8 @@ func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
 	return k.preservesHistory(v) && v.program.LacksInput(from.Expiry)
 }
 
-// beginContinuing prepares the view's empty circuit to go on from stored rows. The caller passes them to Program.Keep, and calls computeRest.
+// beginContinuing prepares the view's empty circuit to take over stored rows that cannot be computed again. The caller then passes each
+// stored row to Program.Keep, and calls computeRest.
 func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
 	var gap time.Time
 	v.mayLackInput = v.mayLackInput || v.mayMissInput(t)
@@ -130,19 +137,20 @@ func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
 	return v.program.Continue(from.Expiry, gap)
 }
 
-// computeRest fills the circuit after beginContinuing, and yields the rows that the kept rows do not cover.
+// computeRest builds the circuit's state from the remaining input, after beginContinuing and Program.Keep have given it the stored rows
+// that must be kept. It passes the other rows of the result to yield.
 func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
 	v.program.FinishKeeping(from.Expiry, v.hadFaults)
-	// A fault would make the stored rows unreadable, although they can be read now. So a failing row is an error here,
-	// and the view stays stopped until its owner intervenes.
+	// Recording a row on which the query fails would make the stored rows unreadable, although they can be read at present. After a loss of
+	// state, such a row therefore fails the computation instead, and the view stays stopped until its owner intervenes.
 	v.failsOnFault = v.fillReason == stateLost && !v.rel.SkipsFaults()
 	defer func() { v.failsOnFault = false }()
 	return v.compute(ctx, from, yield)
 }
 
-// mayMissInput reports whether the stored rows of a view that is computed in a step may lack some input that has
-// already arrived. That is so after the view was stopped. It is also so after a replacement: the old query does not
-// receive the rows of the transaction that replaces it, and a replay may compute the new query in a later step.
+// mayMissInput reports whether the view's stored rows may lack the effect of input that has arrived by the end of the step t. That is so
+// after the view was stopped. It can also be so after a replacement: the old query does not receive the rows that the replacing
+// transaction writes, and a replay may compute the new query in a later step than that of its definition.
 func (v *view) mayMissInput(t *Step) bool {
 	if v.fillReason == stateLost || v.fillReason == replacedStopped {
 		return true
@@ -156,8 +164,9 @@ func (k *Task) preservesHistory(v *view) bool {
 	return k.o.preservesHistory(v.rel, v.program, k.catalog)
 }
 
-// inheritsRows reports whether the view that replaces old takes over old's stored rows. It consults the catalog instead of the cached
-// old.keepsHistory, because the answer also depends on downsampling views (tiers) that may have been created since old's last step.
+// inheritsRows reports whether the new definition d takes over the stored rows of old, the view that it replaces. It consults the catalog
+// instead of the cached old.keepsHistory, because the answer also depends on the downsampling views that read old, and those may have
+// been created since old's last step.
 func (k *Task) inheritsRows(d *Definition, old *view) bool {
 	program := old.program
 	if program == nil && !k.o.WithoutViews { // The view may never have been compiled: see checkMayRun.
@@ -166,8 +175,8 @@ func (k *Task) inheritsRows(d *Definition, old *view) bool {
 	return d.After.KeepsRows || k.o.preservesHistory(old.rel, program, d.Earlier)
 }
 
-// preservesHistory reports whether the view rel, compiled as own, keeps results that its inputs can no longer produce (ivm.Preserves). The
-// answer depends only on the catalog snap, and not on the Positions that other views have reached.
+// preservesHistory reports whether the view rel keeps results that its inputs can no longer produce (ivm.Preserves). The parameter own is
+// rel's compiled program. The answer depends only on the catalog snap, and not on the Positions that other views have reached.
 func (o *Env) preservesHistory(rel *catalog.Relation, own *ivm.Program, snap *catalog.Snapshot) bool {
 	programOf := func(other *catalog.Relation) *ivm.Program {
 		if other.ID == rel.ID {
@@ -192,8 +201,8 @@ func (o *Env) findProgram(rel *catalog.Relation, snap *catalog.Snapshot) *ivm.Pr
 	return new(view).open(o, rel, snap).program
 }
 
-// inheritRows copies the stored rows of the view old to its successor, as they were before the step. New columns
-// are NULL.
+// inheritRows copies the stored rows of the replaced view old, as they were before the step, to the task's new view. Columns that the new
+// view adds are NULL.
 func (k *Task) inheritRows(ctx context.Context, t *Step, old *catalog.Relation, b *viewstore.Batch) (err error) {
 	v := k.v
 	snap, err := k.o.Views.Snapshot()
@@ -228,7 +237,7 @@ func (k *Task) inheritRows(ctx context.Context, t *Step, old *catalog.Relation, 
 	})
 }
 
-// mapColumns maps column indexes of the successor next to column indexes of old. It covers the visible columns, and the
+// mapColumns maps the column indexes of the view next to those of old, the view that it replaces. It covers the visible columns, and the
 // hidden columns that hold their partial aggregation states.
 func mapColumns(old, next *catalog.Relation) map[int]int {
 	places := map[int]int{}

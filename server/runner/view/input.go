@@ -13,15 +13,15 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file feeds a step's changes to the circuit. The changes.Buffer has them as chunks, each with one relation's change in one tick, or
-// some of it. A circuit usually takes all chunks of a step in one call. A change that is too large for that is fed in several calls, which
-// are called the parts of the step. Only the last part advances the circuit's Position.
+// This file feeds a step's changes to the circuit (feed). The changes.Buffer has them as chunks, each of which is some or all of one
+// relation's change in one tick. A circuit usually takes all chunks of a step in one call. A change that is too large for that is fed in
+// several calls, which are called the parts of the step. Only the last part advances the circuit's Position.
 
-// changedInput is an input of a view with its chunks in one step.
+// changedInput is an input of a view, with the chunks of changes that the changes.Buffer has for it in one step.
 type changedInput struct {
 	rel    *catalog.Relation
 	chunks []*changes.Chunk
-	// isLarge says that the chunks must be taken one by one.
+	// isLarge is set if the chunks are too large to pass to the circuit together, so that each needs a call of its own.
 	isLarge bool
 }
 
@@ -38,8 +38,8 @@ func (t *Step) findChanged(v *view) (list []changedInput) {
 		}
 		size := changes.SizeOf(chunks)
 		parts := slices.ContainsFunc(chunks, func(c *changes.Chunk) bool { return c.Part })
-		// The scheduler bounds the size of the ticks that one step merges, but not the size of the output that an input view produces from
-		// them.
+		// The scheduler limits the size of the ticks that one step merges, but an input view may turn them into much more output. Such output
+		// counts as large too, unless this view's result depends on the order in which changes arrive.
 		grown := rel.Kind == catalog.MaterializedView && len(chunks) > 1 && size > v.o.QueueBytes() && !v.program.DependsOnOrder()
 		list = append(list, changedInput{rel, chunks, parts || grown})
 	}
@@ -51,7 +51,8 @@ func (t *Step) hasRows(v *view) bool {
 	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return t.task.o.Changes.CountRows(id, t.Ticks.From, t.Ticks.To) > 0 })
 }
 
-// hasNoInput reports whether a step brings the view nothing that its circuit must see.
+// hasNoInput reports whether the step t has no input changes that the view's circuit must see. That includes the case in which an input
+// has changed, but the view's WHERE clause selects none of the changed rows (routing.go).
 func (k *Task) hasNoInput(t *Step, v *view) (bool, error) {
 	for _, in := range t.findChanged(v) {
 		selection := v.selectionOf(in.rel.ID)
@@ -69,8 +70,8 @@ func (k *Task) hasNoInput(t *Step, v *view) (bool, error) {
 	return true, nil
 }
 
-// moment returns the time and the related context for one call of the circuit. to is t.To, or t.From if the step's input is too large for
-// one call and more calls follow.
+// moment returns the ivm.Moment, which is the current time and related context, for one call of the circuit. The parameter to is the
+// Position that the call reaches: t.To for the step's last call, and t.From for the earlier calls over which a large input is spread.
 func (t *Step) moment(to delta.Position) ivm.Moment {
 	m := t.Frame.Moment
 	if to != t.To {
@@ -88,8 +89,8 @@ func (t *Step) moment(to delta.Position) ivm.Moment {
 	return m
 }
 
-// heldProgram returns the program of an input view, or nil unless that view is running and waits for this step (Input.Held), so that its
-// state may be inspected. heldProgram is an ivm.Running.
+// heldProgram returns the program of the input view id if its state may be inspected, and nil otherwise. It may be inspected if that view
+// is running and the scheduler holds it back until this step ends (Input.Held). heldProgram is an ivm.Running.
 func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 	for _, in := range t.Inputs {
 		if in.Relation == id && in.Held && in.Outcome.Running {
@@ -102,8 +103,8 @@ func (t *Step) heldProgram(id delta.RelationID) *ivm.Program {
 // errNotRunning ends the feeding of a step's input early, when the view has stopped or lost its state.
 var errNotRunning = errors.New("the view is no longer running")
 
-// feed steps a view's circuit with the changes of its inputs, in several parts if they are large. After each part it calls afterPart, which finds
-// the result in v.stepState.
+// feed passes the input changes of the step t to the view's circuit, in several calls if they are large. After each call it calls
+// afterPart, which finds the circuit's output or error in v.stepState. last is true after the step's last call.
 func (t *Step) feed(ctx context.Context, v *view, afterPart func(last bool) error) error {
 	inputs := t.findChanged(v)
 	appends := 0
@@ -151,9 +152,10 @@ func unlessStopped(err error) error {
 	return err
 }
 
-// feedExpiry removes the expired time buckets from a tier (a downsampling view) before the step's input is fed, by calling the circuit
-// without input. Buckets whose state is on disk may take several calls, because they may not fit into memory together. The remaining
-// buckets get a call of their own only if the step has input, whose change may be large.
+// feedExpiry removes the expired time buckets from a downsampling view before the step's input is fed. It does so by calling the circuit,
+// through run, without input. Buckets whose state is on disk may take several calls, because they may not fit into memory together. The
+// remaining buckets get a call of their own only if the step has input, because a call that expires buckets keeps its whole output in
+// memory.
 func (t *Step) feedExpiry(v *view, hasInput bool, run func(changes.Deltas, delta.Position, ivm.Moment) error) error {
 	if _, isTier := v.program.Tier(); !isTier {
 		return nil
@@ -172,8 +174,8 @@ func (t *Step) feedExpiry(v *view, hasInput bool, run func(changes.Deltas, delta
 	return nil
 }
 
-// addInput adds consecutive chunks of one relation to deltas. It leaves out the rows that the view's filter would drop, if Env.routes can
-// divide the rows among the views by the filter's column.
+// addInput adds consecutive chunks of one relation's changes to deltas. If several views filter the relation by the same column, it
+// leaves out the rows that this view's filter would drop (routing.go).
 func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk) error {
 	j, err := t.task.o.Changes.Join(chunks)
 	if err != nil {
@@ -190,9 +192,12 @@ func (t *Step) addInput(deltas changes.Deltas, v *view, chunks []*changes.Chunk)
 	return nil
 }
 
-// feedParts passes the chunks of the large inputs to part one at a time, those of append-only inputs last. It returns the chunks that are
-// left for the circuit's last call in the step: the last chunk of each large input, and all chunks of each small one. If the events of a
-// temporal join or a final view are large, it passes on all chunks of the joined tables first, which the first event must see.
+// feedParts feeds the circuit those changes that do not fit into the step's last call. It calls the function part once for each chunk of
+// a large input, and handles append-only inputs after the others. It returns the chunks that remain for the last call: the last chunk of
+// each large input, and all chunks of each small input.
+//
+// There is one exception. In a temporal join, or with emit = 'on_window_close', the first event must see all of the step's changes to the
+// joined tables. If such a view has a large append-only input, all chunks of its other inputs are fed first.
 func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Deltas) error) (rest []changedInput, _ error) {
 	eventsInParts := slices.ContainsFunc(inputs, func(in changedInput) bool { return in.isLarge && in.rel.OnlyAdds() })
 	for _, events := range []bool{false, true} {
@@ -200,7 +205,7 @@ func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Delta
 			if in.rel.OnlyAdds() != events {
 				continue
 			}
-			first := 0 // how many chunks are passed on here
+			first := 0 // This many leading chunks get a call of their own.
 			if eventsInParts && !events && (v.rel.Temporal || v.rel.Final) {
 				first = len(in.chunks)
 			} else if in.isLarge {
@@ -223,8 +228,8 @@ func (t *Step) feedParts(v *view, inputs []changedInput, part func(changes.Delta
 	return rest, nil
 }
 
-// describeChange returns what kind of change an input has in a step that is fed to the circuit in several calls. The chunks of an input
-// view may have rows that existed only within that view's own step.
+// describeChange tells what kind of change the input id has in a step that is fed to the circuit in several calls. A large change of an
+// input view is circuit.Transient if it has retractions, because one of its chunks may insert a row that a later chunk retracts.
 func describeChange(inputs []changedInput, id delta.RelationID) circuit.Change {
 	i := slices.IndexFunc(inputs, func(in changedInput) bool { return in.rel.ID == id })
 	switch {

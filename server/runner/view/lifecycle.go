@@ -15,7 +15,7 @@ import (
 type lifePhase uint8
 
 const (
-	// empty says that the circuit has no state. The next step that can read the inputs computes it.
+	// empty means that the circuit has no state. The state is computed in the next step in which the inputs can be read.
 	empty lifePhase = iota
 	// awaitingParts is like empty, for a view that merges the partial results of the shards and has yet to receive them.
 	awaitingParts
@@ -25,32 +25,35 @@ const (
 	stopped
 )
 
-// role is what a view's circuit is for.
+// role is the purpose for which a view's circuit runs.
 type role uint8
 
 const (
-	// serving is the role of the view that statements read.
+	// serving is the role of a committed view, whose rows queries read.
 	serving role = iota
 	// backfilling is the role of a view whose definition is not in the log yet.
 	backfilling
-	// verifying is the role of a view that is computed only to be compared with the stored rows, or as a trial.
+	// verifying is the role of a view whose result is discarded. It is computed only for a comparison with the stored rows, or to find errors
+	// before its definition commits.
 	verifying
 )
 
-// start marks the view as running, once its empty circuit has been filled or restored.
+// start marks the view as running, once its circuit has been computed from the inputs or loaded from a checkpoint.
 func (v *view) start() { v.phase = running }
 
 // stop ends the maintenance of the view.
 func (v *view) stop(cause error) { v.phase, v.stopCause = stopped, cause }
 
-// awaitParts moves an empty view into or out of the phase awaitingParts. A view that has yet to receive the shards' partial results is not
-// computed and keeps its stored rows, because computing it from no input would give a result that its query never had.
+// awaitParts moves an empty view that merges the shards' partial results into the phase awaitingParts, or out of it once those results
+// have arrived. While it waits, the view keeps its stored rows and is not computed, because computing it from no input would give a wrong
+// result.
 func (v *view) awaitParts(at *version.Version) {
 	if !v.isEmpty() || !v.rel.Staged() {
 		return
 	}
 	v.phase = empty
-	if p, err := version.ProgressOf(at.Catalog, at.Tables, v.rel); err == nil && !p.Filled { // An error recurs when the view is computed.
+	// An error can be ignored here, because it occurs again when the view is computed.
+	if p, err := version.ProgressOf(at.Catalog, at.Tables, v.rel); err == nil && !p.Filled {
 		v.phase = awaitingParts
 	}
 }
@@ -59,7 +62,8 @@ func (v *view) isEmpty() bool { return v.phase == empty || v.phase == awaitingPa
 
 func (v *view) isRunning() bool { return v.phase == running }
 
-// open compiles a definition into v. The circuit is empty. A query that does not compile leaves the view broken.
+// open compiles the definition rel into v, with an empty circuit, and returns v. If the query does not compile, the view is stopped, and
+// v.stopCause has the error.
 func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view {
 	v.reset(o, rel)
 	v.definitions, v.compiledFrom = AppendDefinitionsRead(nil, rel, snap), rel
@@ -68,7 +72,8 @@ func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view
 			return err
 		}
 		v.inputs = v.program.Circuit.Inputs()
-		if err = v.useDisk(); err == nil && o.Replicated { // the view may be older than the cluster
+		// The view may have been created before the database became a cluster, so it may have a query that members cannot replicate.
+		if err = v.useDisk(); err == nil && o.Replicated {
 			return v.program.Replicable()
 		}
 		return err

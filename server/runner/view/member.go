@@ -16,9 +16,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// In a replicated database, a view can stop or lose its state on one member alone. That member computes the view again
-// only if the result is certain to equal the rows of the other members. This file makes that decision, and schedules the retries of stopped
-// views.
+// In a cluster, a view can stop or lose its state on one member alone. That member computes the view again only if the result is certain
+// to equal the rows of the other members. This file makes that decision (mayDiverge), and schedules the retries of stopped views
+// (retryLater).
 
 // errDiverges stops a view whose rows, if computed again, might differ from those of the other members.
 var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
@@ -28,7 +28,9 @@ var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, 
 // dependsOnPast reports whether a view's rows may depend on when it was computed, and not only on the current rows of its
 // inputs.
 func (v *view) dependsOnPast(snap *catalog.Snapshot) bool {
-	if v.rel.Staged() { // Only the internal views in the shards depend on the past, not the view that merges their results.
+	// A view that merges the shards' partial results follows from them alone. Only the internal views that compute those results can depend
+	// on the past.
+	if v.rel.Staged() {
 		return false
 	}
 	if v.rel.DefinedByPast() {
@@ -52,19 +54,20 @@ func (k *Task) mustStopLast(v *view) bool {
 	if k.preservesHistory(v) || v.rel.KeepsRows {
 		return true
 	}
-	// A member that computed such a view again would have other rows than the other members.
+	// In a cluster, computing a view again gives other rows than the other members have if its rows depend on when it was computed.
 	return k.o.Replicated && v.dependsOnPast(k.catalog)
 }
 
-// mayDiverge reports whether computing a view at the end of a tick may produce other rows than the other members have.
-// A stream with a retention causes no divergence as long as none of its rows has expired.
+// mayDiverge reports whether computing the view from its inputs at the end of the step t may produce other rows than the other members of
+// the cluster have. A stream with a retention causes no divergence as long as none of its rows has expired.
 func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 	v := k.v
 	if !k.o.Replicated || !v.dependsOnPast(k.catalog) {
 		return false
 	}
 	if v.sharedFillAt == t.To {
-		// In a replay the column store may be ahead of this tick, and may already have removed rows that the other members read in it.
+		// All members compute the view in this tick, because a definition has changed. They can differ only in a replay: the column store may
+		// then be ahead of the tick, and may have removed expired rows that the other members still read.
 		return from.Ahead && v.program.LacksInput(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
 	return v.hasFixedRows() || v.program.LacksInput(from.Expiry) || v.readsExpiringTier(k.catalog)
@@ -77,6 +80,7 @@ func (v *view) hasFixedRows() bool {
 	return v.rel.Final || v.rel.KeepsRows || expiresByArrival
 }
 
+// readsExpiringTier reports whether the view reads a downsampling view with a retention, and keeps the results of its expired buckets.
 func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
 	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool {
 		in, ok := snap.ByID(id)
@@ -92,15 +96,18 @@ const (
 	retryShare            = 10
 )
 
-// retry holds the time of a view's latest scheduled attempt, and the pauses between its attempts.
+// retry holds the time of the latest attempt that was scheduled to restart a stopped view, and the backoff between attempts.
 type retry struct {
 	at      time.Time
 	backoff clock.Backoff
 }
 
-// retryLater schedules another attempt for a view that has stopped for lack of memory or time on this member, or whose recursion has met a
-// cycle in the data, which may be deleted again. It also does for any view whose state on disk was damaged, because the attempt does not use
-// that state. After any other cause, a retry would not help.
+// retryLater schedules an attempt to compute a stopped view again, if the cause of the stop may pass. These causes may pass:
+//   - A cluster member has run out of memory or time.
+//   - A recursive query has met a cycle in the data, which may be deleted again.
+//   - The state that was evicted to disk is damaged. The attempt does not use that state.
+//
+// A view with a temporal join or with emit = 'on_window_close' is retried only for the last cause.
 func (k *Task) retryLater(cause error) {
 	v := k.v
 	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, watchdog.ErrBlocking))
@@ -121,8 +128,9 @@ func (k *Task) retryLater(cause error) {
 
 func (k *Task) isRetryDue(now time.Time) bool { return k.v.isRetryScheduled && !now.Before(k.retry.at) }
 
-// losesInputRows reports whether a step expires rows that a view without an incremental form has read. Its result is then out of date.
-// If it waited for its next input, members and replays could see the expiration at different Positions.
+// losesInputRows reports whether the view has no incremental form and rows of its inputs expire in the step t. The view must then be
+// computed again in this step. If it waited for its next input instead, cluster members and replays could see the expiration at different
+// Positions.
 func (k *Task) losesInputRows(t *Step) bool {
 	return k.v.needsStepTo(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
 }

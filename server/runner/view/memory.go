@@ -10,15 +10,15 @@ import (
 // step. This file keeps the account up to date, publishes its sizes for the scheduler, and decides what a step does when the pool is empty
 // (tryFreeMemory). The scheduler calls Evict, Suspend and StopForMemory to free memory.
 
-// updateAccount ends a step: it frees the working memory in the view's account, and records the size of the view's state. It
-// reports whether the state of all views fits into the pool.
+// updateAccount records the view's memory use at the end of a step: it returns the step's working memory to the pool that all views
+// share, and charges the pool with the new size of the state. It reports whether the state of all views fits into the pool.
 func (v *view) updateAccount() (fits bool) {
 	v.recentWorkMemory = max(v.account.Work(), v.recentWorkMemory/2)
 	v.account.SetWork(0)
 	return v.account.SetState(v.memory())
 }
 
-// release frees everything that the view holds apart from its circuit, and returns its memory to the pool.
+// release deletes the view's evicted state, frees its buffers, and returns its memory to the pool. It leaves the circuit itself alone.
 func (v *view) release() {
 	v.closeStore()
 	v.releaseMemory()
@@ -37,10 +37,11 @@ type memoryUse struct {
 	// Worked estimates the working memory of recent steps.
 	// Loaded is the size that the state had when it was loaded from a checkpoint.
 	State, Evictable, Releasable, Worked, Loaded atomic.Int64
-	// Evicted says that some state is on disk. Spared says that the view is the last to be stopped for lack of memory. Partitioned says that
-	// the circuit has partitioned operators.
+	// Evicted is set if some of the state is on disk. Spared is set if the view is among the last to be stopped for lack of memory.
+	// Partitioned is set if some operator's state is large enough to be divided into partitions by key.
 	Evicted, Spared, Partitioned atomic.Bool
-	// needsSmallTicks says that the view is counted in mergeLimiter.smallStepViews. Only the goroutine that owns the task uses this field.
+	// needsSmallTicks is set while the view is counted in mergeLimiter.smallStepViews, and so limits how many appends one step may merge.
+	// Only the goroutine that owns the task uses this field.
 	needsSmallTicks bool
 }
 
@@ -61,10 +62,12 @@ func (k *Task) noteMemory() {
 	}
 }
 
-// tryFreeMemory tries to free memory for a step that has run out of it, and reports whether the step should ask the pool again. It first moves
-// idle state to disk, and then waits for another step to end. If neither helps, a backfill or a verification gives up. A view that serves
-// queries exceeds the pool if it may, or else tries again for as long as some other step is not waiting for memory.
+// tryFreeMemory tries to free memory for a step that has run out of it, and reports whether the step should ask the pool again. It first
+// evicts the state of an idle view to disk, and otherwise waits for another step to end. If neither helps, a backfill or a verification
+// gives up. A view that serves queries exceeds the pool if tryExceedPool allows that. Failing that, it tries again for as long as some
+// other step is still working, and so may yet free memory.
 func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
+	// The watchdog's timer is paused until the function returns, so that the wait does not count as a stalled step.
 	defer v.watchedStep.Pause()()
 	s := v.o.Neighbours
 	if s.EvictIdle() {
@@ -87,23 +90,26 @@ func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
 	return !isLast && ctx.Err() == nil
 }
 
-// tryExceedPool lets a step exceed the pool if the step would fit when it ran alone, and reports whether it has done so. It refuses if the step
-// may exceed the pool already. Once the pool is exceeded by a quarter, it allows only the last step that could still run (isLast), because
-// the other steps would otherwise get their memory only when that step fails.
+// tryExceedPool allows the running step to exceed the memory pool, provided that the step would fit if it ran alone. It reports whether
+// it has newly given that permission, and so returns false if the step has it already.
+//
+// Once the pool is exceeded by a quarter, the permission is given only if isLast is true, which means that all other steps are waiting
+// for memory. Those steps would otherwise get their memory only when this step fails.
 func (v *view) tryExceedPool(isLast bool) bool {
 	a := &v.account
-	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0) // what the views' state leaves for working memory
+	// room is the part of the pool that the state of all views leaves for working memory.
+	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
 	if a.Spared || a.Work() >= room {
 		return false
 	}
 	if !isLast && a.Pool.Used() > a.Pool.Size+a.Pool.Size/4 {
 		return false
 	}
-	a.Spared = true // until runGuarded returns
+	a.Spared = true // runGuarded resets this when the work ends.
 	return true
 }
 
-// fitState publishes the task's memory use, and then evicts state until that of all views fits.
+// fitState publishes the task's memory use, and then has the scheduler evict state to disk until the state of all views fits into memory.
 func (k *Task) fitState(isSlow bool) {
 	k.noteMemory()
 	k.scheduler.FitState(isSlow)
@@ -120,7 +126,8 @@ func (k *Task) Evict() {
 	}
 }
 
-// Suspend frees all memory of the view that can move to disk, even if its next step must read that back. If that fails, the view stops.
+// Suspend moves the view's state to disk, however small it is, and closes the on-disk store to free that store's memory too. The next
+// step must then reopen the store. If the suspension fails, the view stops.
 func (k *Task) Suspend() {
 	defer k.noteMemory()
 	if k.v == nil || k.v.releasableBytes() == 0 {

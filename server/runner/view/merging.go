@@ -11,7 +11,7 @@ import (
 // During a replay, and when a view is behind, several appends are merged into one step. That saves time, but must
 // not stop a view for lack of memory if each append alone would fit.
 const (
-	// One view's merged step should use at most 1/mergedShare of the views' memory.
+	// A step that merges several appends should use at most 1/mergedShare of the memory pool that all views share.
 	mergedShare = 8
 	// minMergedRecords is the number of records that may always be merged, because some steps need as much memory for one
 	// record as for many.
@@ -20,8 +20,8 @@ const (
 	assumedRecordBytes = 256 * limit.KiB
 )
 
-// mergeLimiter limits the number of records that are merged, based on the memory that recent steps used. The limit starts low and grows as the
-// views take ticks. Its methods may be called from any goroutine.
+// mergeLimiter limits the number of log records that one step of a view may merge, based on the memory that recent steps used. The limit
+// starts low and grows as the views process ticks. Its methods may be called from any goroutine.
 type mergeLimiter struct {
 	records atomic.Int64
 	initial int64
@@ -46,13 +46,14 @@ func (m *mergeLimiter) Limit() int64 {
 	return max(records, minMergedRecords)
 }
 
-// SafeLimit is Limit for a step whose records are all input of one view. Limit may have grown with records that no view reads.
+// SafeLimit is Limit without the growth beyond its initial value. It is for a step in which a single view reads all records, because
+// Limit may have grown on records that no view reads.
 func (m *mergeLimiter) SafeLimit() int64 { return min(m.Limit(), max(m.initial, minMergedRecords)) }
 
 // Grow raises the limit by an eighth. It is called whenever all views have passed another tick.
 func (m *mergeLimiter) Grow() { m.records.Store(min(m.Limit()+m.Limit()/8, math.MaxInt32)) }
 
-// countSmall counts one more view that needs small steps, or one fewer.
+// countSmall adds one to the count of views that need small steps if more is true, and subtracts one otherwise.
 func (m *mergeLimiter) countSmall(more bool) {
 	if more {
 		m.smallStepViews.Add(1)
@@ -68,8 +69,8 @@ func (m *mergeLimiter) noteStep(pool *limit.Pool, work limit.Bytes, records int6
 	}
 }
 
-// noteBatch lowers the limit if necessary, given how full a step's batch of the heap was, where 1 is full. A batch that overflows is
-// written twice.
+// noteBatch lowers the limit so that a step's write batch does not overflow, because the rows of an overflowing batch are written twice.
+// fullness says how full the batch was in a step with the given number of records, where 1 is full.
 func (m *mergeLimiter) noteBatch(fullness float64, records int64) {
 	const bestFullness = 0.8
 	if fullness > bestFullness/2 {
@@ -77,9 +78,11 @@ func (m *mergeLimiter) noteBatch(fullness float64, records int64) {
 	}
 }
 
-// recoverFromMerge handles a merged step that ran out of memory: it empties the view's circuit, so that the view is computed from its
-// inputs. It reports false for any other failure. It also does if the view or a view that reads it could get other rows that way, and in a
-// replicated database, which uses retryLater instead.
+// recoverFromMerge handles a step that ran out of memory because it merged several appends. It empties the view's circuit, so that the
+// view is computed from its inputs instead of being stopped, and returns true.
+//
+// It returns false for any other failure, and if that computation could give this view, or a view that reads it, other rows. It also
+// returns false in a cluster, where retryLater handles the failure.
 func (k *Task) recoverFromMerge(t *Step) bool {
 	v := k.v
 	if !t.isMerged() || !exec.OutOfMemory(v.stepErr) || v.isRecomputed() || k.o.Replicated {

@@ -16,26 +16,27 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// At the end of a step a task reports on its view twice. The Outcome is for the tasks of the views that read this view, which are called
-// its readers. The version.State, together with snapshots of the stored rows, is for queries: addToVersion adds them to the step's version, which
-// is the snapshot of the database that queries read at the step's end Position.
+// At the end of a step, a task reports on its view to two audiences. The Outcome is for the tasks of the views that read this view, which
+// are called its readers. The version.State, together with snapshots of the stored rows, is for queries. addToVersion adds both to the
+// step's version, which is the snapshot of the database that queries read at the step's end Position.
 
-// Outcome describes a view to the tasks that read it. It is valid from the end of the step to Tick until the view's next Outcome, so a reader
-// that is behind sees the view as it was at the reader's own tick.
+// Outcome describes a view to the tasks of the views that read it. It applies from the tick in the field Tick until the view's next
+// Outcome, so a reading view that is behind sees this view as it was at the reading view's own tick.
 type Outcome struct {
 	Tick schedule.Tick
 	Rel  *catalog.Relation
-	// Program is nil if the view has stopped. compiled is the same program even then, and is nil only if the query does not compile. Only a
-	// task for which this view waits (schedule.Input.Held) may inspect the program's state.
+	// Program is the view's compiled program, or nil if the view has stopped. The field compiled has the program even then, and is nil only
+	// if the query was not compiled. A task may inspect the program's state only if this view waits for that task's step
+	// (schedule.Input.Held).
 	Program, compiled *ivm.Program
 	// Running says that the circuit has its state.
 	Running bool
 	// gap says why the stored rows are out of date, and is 0 if they are up to date.
 	gap heap.Cause
-	// hasUnrecordedChanges says that a replay cannot get this view's changes: the circuit is not running, and the heap does not have the changes
-	// either. The views that read it must then be computed again: see readsUnrecorded.
+	// hasUnrecordedChanges is set if a replay cannot obtain this view's changes, because the circuit is not running and the stored rows do
+	// not show all of them. The views that read this view must then be computed again: see readsUnrecorded.
 	hasUnrecordedChanges bool
-	// Broken is the reason why the view is not maintained, or nil. readable says that queries may read its stored rows all the same.
+	// Broken is the reason why the view is not maintained, or nil. readable is set if queries may read its stored rows despite Broken.
 	Broken   error
 	readable bool
 	// fill is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
@@ -45,7 +46,7 @@ type Outcome struct {
 // Latest returns the outcome of the task's last step. Any goroutine may call it.
 func (k *Task) Latest() *Outcome { return k.newest.Load() }
 
-// SetLatest makes the outcome of a step known.
+// SetLatest publishes o as the result of Latest.
 func (k *Task) SetLatest(o *Outcome) { k.newest.Store(o) }
 
 // isStopped reports whether the view itself has stopped. Broken is also set for a view that reads a stopped view.
@@ -54,13 +55,15 @@ func (o *Outcome) isStopped() bool { return o.Broken != nil && o.Program == nil 
 // ConcernsReaders reports whether the views that read this view may have to be computed again at the end of the step.
 func (o *Outcome) ConcernsReaders() bool { return o.fill != nil }
 
-// reportResult sets the step's Result, and adds the view to the step's version. An Outcome that equals the previous one is left out.
+// reportResult sets t.Result for the scheduler, and adds the view to the snapshot that queries read at the step's end. It leaves
+// t.Outcome nil if the view's Outcome has not changed.
 func (k *Task) reportResult(t *Step) error {
 	o, err := k.describeOutcome(t)
 	if err != nil {
 		return err
 	}
-	if last := *k.Latest(); last.Tick != 0 { // Compare the outcomes apart from their ticks, and their errors by text.
+	// The new Outcome counts as unchanged if it differs only in its tick, or in an error that has the same text.
+	if last := *k.Latest(); last.Tick != 0 {
 		last.Tick = o.Tick
 		if last.Broken != nil && o.Broken != nil && last.Broken.Error() == o.Broken.Error() {
 			o.Broken = last.Broken
@@ -82,13 +85,15 @@ func (k *Task) reportResult(t *Step) error {
 	if t.Version == nil {
 		return nil
 	}
-	if errors.Is(o.Broken, watchdog.ErrSuperseded) { // The log already has the definition that ends this stop, so no subscriber need fail.
+	// The view has stopped only because a definition later in the log replaces or drops it. New readers of the view wait for a later snapshot
+	// instead of reading this one, so that no subscriber fails.
+	if errors.Is(o.Broken, watchdog.ErrSuperseded) {
 		t.Version.Withdraw(k.v.rel.ID)
 	}
 	return k.addToVersion(t)
 }
 
-// IsTimed reports whether the view needs the ticks that change none of its inputs.
+// IsTimed reports whether the view must take a step even in ticks that change none of its inputs, as when its result depends on the time.
 func (k *Task) IsTimed() bool {
 	switch v := k.v; {
 	case v == nil || k.Fill != nil:
@@ -111,7 +116,7 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	if uncomputed {
 		o.Broken = errNotComputed
 	}
-	hidden := false // Some stopped input must not be read.
+	hidden := false // hidden is set if an input view is stopped and its rows must not be read.
 	for _, id := range v.inputs {
 		if in := t.outcomeOf(id); in != nil && in.Broken != nil {
 			hidden = hidden || !in.readable
@@ -131,7 +136,8 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 // exportsEventTime reports whether other shards read how far the view's event time has advanced.
 func (v *view) exportsEventTime() bool { return v.rel.SharedTime || v.rel.Final && v.rel.Spread != nil }
 
-// describeState returns the view's State, which is the same object for as long as it does not change.
+// describeState returns the version.State through which queries see the view's condition. It returns the same pointer as last time if
+// nothing has changed.
 func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
 	v, state := k.v, version.State{Changed: k.changedAt, Broken: o.Broken, Readable: o.readable}
 	state.HasPast = o.Broken != nil && v.dependsOnPast(k.catalog)
@@ -155,7 +161,8 @@ func isSameState(a, b *version.State) bool {
 		slices.Equal(a.Watermarks, b.Watermarks) && maps.Equal(a.Exported, b.Exported)
 }
 
-// addToVersion adds the view to the version at the end of a step.
+// addToVersion adds the view's State and rows to t.Version, the snapshot that queries read at the end of the step, if that still lacks
+// them.
 func (k *Task) addToVersion(t *Step) error {
 	to, rel := t.Version.Value, k.v.rel
 	if _, missing := to.Missing[rel.ID]; !missing {
@@ -184,8 +191,8 @@ func errReadsStopped(cause error) error {
 // errNotComputed is the error for reading a view on a replica that has started without the view's state.
 var errNotComputed = errs.New(errs.Unavailable, "this node has just started, and computes the view with the next append")
 
-// isUncomputed reports whether the view has no state, and stored rows that may be out of date. That happens only on a node that may be a
-// replica, in the version that it publishes at its start, before any new append arrives.
+// isUncomputed reports whether the view has no operator state at the given Position, and its stored rows may be out of date. That happens
+// only on a node that may be a replica, in the snapshot that the node publishes at startup, before any new append arrives.
 func (k *Task) isUncomputed(at delta.Position) (bool, error) {
 	if !k.v.isEmpty() || !k.o.MayFollow() || at != k.o.ReplayEnd {
 		return false, nil

@@ -31,8 +31,8 @@ func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
 	return nil
 }
 
-// SettleStart describes the view in the Result of t, a step without changes, so that queries and other views can use the view before its
-// first real step. It is called after the view was opened, restored from a checkpoint or divided among shards.
+// SettleStart sets the Outcome and the State in t, which is a step without changes, so that queries and other views can use the view
+// before its first real step. It is called after the view was opened, restored from a checkpoint or divided among shards.
 func (k *Task) SettleStart(t *Step) (err error) {
 	t.task = k
 	k.classify(t.Frame.Catalog, t.Frame.Ordered)
@@ -60,12 +60,13 @@ func (k *Task) RunningProgram() *ivm.Program {
 	return k.v.program
 }
 
-// Computed returns the Position at which the view was last computed from its inputs since the start.
+// Computed returns the Position at which the view was last computed from its inputs. It is zero if that has not happened since the server
+// started.
 func (k *Task) Computed() log.Position { return k.v.computedAt }
 
-// NeedsTick reports whether the view needs a tick at the time now although no rows have arrived. A view that has stopped between steps
-// does, because only a step publishes the stop. isPauseOver limits the rate for a view that is recomputed whenever time advances: it says that
-// the pause since the last such tick is long enough.
+// NeedsTick reports whether the view needs a tick at the time now although no rows have arrived. For example, a view that has stopped
+// between steps needs one, because only a step publishes the stop. A view that runs its whole query whenever time advances needs one only
+// if isPauseOver is true, which lets the caller limit the rate. others gives access to the programs of the input views.
 func (k *Task) NeedsTick(now time.Time, isPauseOver bool, others ivm.Running) bool {
 	v := k.v
 	switch {
@@ -86,25 +87,26 @@ func (k *Task) NeedsTick(now time.Time, isPauseOver bool, others ivm.Running) bo
 	return isRecomputeDue || v.program.Due(now, others)
 }
 
-// Release frees the task's memory after its last step. It reports whether the task has a view, which can still be saved until Close.
+// Release frees the task's memory after its last step, and reports whether the task has a view. That view can still be saved in a
+// checkpoint until Close is called.
 func (k *Task) Release() bool {
 	if k.splitBatch != nil {
 		k.splitBatch.Discard()
 		k.splitBatch = nil
 	}
-	_ = k.Fill.Discard() // The next start removes any staged rows that remain.
+	_ = k.Fill.Discard() // The next start removes any rows of the backfill that remain.
 	if k.v != nil {
 		k.v.releaseMemory()
 	}
 	return k.v != nil
 }
 
-// Close deletes the evicted state of a released view.
+// Close deletes the state that the view has evicted to disk. It is called after Release.
 func (k *Task) Close() { k.v.closeStore() }
 
-// A mirror is a copy of a view by column, for the analytical engine. A query fills it in turns, between which the view takes its steps. A
-// turn lasts as long as the last step did, between minFillTurn and maxFillTurn, so that a busy view gives steps and filling about equal
-// time.
+// A mirror is a columnar copy of a view's rows for DuckDB, the analytical engine. A query that needs the mirror copies the rows in turns,
+// which alternate with the view's steps. A turn lasts as long as the view's last step did, but at least minFillTurn and at most
+// maxFillTurn, so that a busy view spends about equal time on steps and on copying.
 const (
 	minFillTurn = 5 * time.Millisecond
 	maxFillTurn = 100 * time.Millisecond

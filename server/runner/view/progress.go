@@ -11,15 +11,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view that only adds rows must neither repeat nor skip a row when it loses its circuit or its query is replaced. It therefore stores its
-// progress with its rows: its watermarks, and the events on which it has failed. An empty circuit resumes from that progress. See "Going on
-// from stored progress" in sql/ivm/DESIGN.md.
+// A view that only adds rows must neither repeat nor skip a row when it loses its circuit or its query is replaced. It therefore stores
+// its progress with its rows: its watermarks, and the events on which it has failed. saveProgress writes the progress in each step, and
+// handOverProgress passes it to a replacement. An empty circuit reads it with findProgress and continues with resume. See "Going on from
+// stored progress" in sql/ivm/DESIGN.md.
 
-// currentProgress is the zero Position. Passed to ReadTimes or WriteTimes, it selects the view's current progress instead of a copy kept for a
-// replay.
+// currentProgress is the zero Position. As an argument of ReadTimes or WriteTimes, it selects a view's latest stored watermarks. Any
+// other Position selects the copy that was kept for a replay of the definition at that Position.
 var currentProgress log.Position
 
-// saveProgress stores the view's watermarks and failing events at the end of a step. b is nil when the heap already contains the step.
+// saveProgress stores the view's watermarks, and the events on which its query has failed, at the end of a step. b is nil in a replay of
+// a step whose writes are already stored.
 func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	v, id := k.v, k.v.rel.ID
 	if !v.isRunning() {
@@ -40,7 +42,9 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 			return err
 		}
 	}
-	if t.resumedFrom != nil && v.sharedFillAt == t.To { // Keep a copy, so that a replay of this definition resumes from the same progress.
+	// A new definition has resumed from the stored watermarks in this step. A copy of them is kept under the step's Position, so that a
+	// replay of the definition resumes from the same watermarks.
+	if t.resumedFrom != nil && v.sharedFillAt == t.To {
 		if err := t.resumedFrom.WriteTimes(b, id, t.To); err != nil {
 			return err
 		}
@@ -52,7 +56,8 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	return p.WriteTimes(b, id, currentProgress)
 }
 
-// saveStop marks the stored progress as interrupted, in the first step that the view has not completed.
+// saveStop records with the view's stored watermarks that the view is no longer running, and how much input it has processed. Only the
+// first step that the view has not completed writes this record.
 func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
@@ -69,15 +74,16 @@ func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	return p.WriteTimes(b, k.v.rel.ID, currentProgress)
 }
 
-// stopAt records in p that the view rel has taken its input only up to the start of a step, unless p has an earlier end already.
+// stopAt records in p that the view rel has processed its input only up to the start of the step t, unless p already records a stop.
 func (k *Task) stopAt(p *viewstore.Progress, t *Step, rel *catalog.Relation) {
 	if p.At.IsZero() {
 		p.At, p.Failing = t.From, !rel.SkipsFaults() && k.o.hasFaults(rel.ID)
 	}
 }
 
-// handOverProgress gives the task's new view the stored progress of old, the view that it replaces. If an earlier release wrote the new definition,
-// the progress is passed on only where that release also continued without losing events, so that a replay repeats its result.
+// handOverProgress gives the task's new view the progress (the watermarks and the failing events) of old, the view that it replaces. If
+// an earlier release wrote the new definition, a replay must repeat that release's result. The progress is then passed on only in the
+// cases in which that release also continued without losing events.
 func (k *Task) handOverProgress(t *Step, old *view, b *viewstore.Batch) error {
 	v := k.v
 	p, err := viewstore.ReadTimes(k.o.Views, old.rel.ID, currentProgress)
@@ -108,7 +114,8 @@ func (k *Task) handOverProgress(t *Step, old *view, b *viewstore.Batch) error {
 	return p.WriteTimes(b, v.rel.ID, currentProgress)
 }
 
-// findProgress returns the stored progress from which the view's empty circuit can resume in a step, or nil.
+// findProgress returns the stored watermarks and failing events from which the view's empty circuit can resume in the step t, together
+// with the counts of the input rows that have arrived since. It returns nil if the view cannot resume.
 func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Reading) (*resumption, error) {
 	v := k.v
 	if !v.program.Resumable() || v.rel.Staged() {
@@ -119,7 +126,9 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		return nil, nil
 	}
 	source, at := from.RowsOf(v.rel.ID), currentProgress
-	if !k.o.Views.PositionOf(v.rel.ID).Less(t.To) { // A replay takes the copy of the progress that the original step has kept.
+	// If the step is replayed and its writes are already stored, the current watermarks are too new. The view resumes from the copy that the
+	// original step kept.
+	if !k.o.Views.PositionOf(v.rel.ID).Less(t.To) {
 		source, at = k.o.Views, t.To
 	}
 	p, err := viewstore.ReadTimes(source, v.rel.ID, at)
@@ -142,9 +151,11 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 	return r, p.ReadEvents(source, v.rel.ID)
 }
 
-// countMissed counts the rows that the input in has received after the progress p, and reports whether some are no longer stored. The
-// initial rows of a newly created input view do not count, because they result from earlier events. A backfill gives those rows a Position
-// before the input's definition, but a follower or a replay runs no backfill, so they are excluded here.
+// countMissed counts the rows that the input relation has received since the Position p.At, up to which the view has processed its input.
+// lost is true if some of those rows are no longer stored.
+//
+// The initial rows of a newly created input view do not count, because they result from earlier events. A backfill gives those rows a
+// Position before the input view's definition. A follower or a replay runs no backfill, so countMissed excludes the rows explicitly.
 func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relation, p *viewstore.Progress) (count int, lost bool, _ error) {
 	after := p.At
 	if in.AppendOnly && !p.Interrupted {
@@ -159,16 +170,17 @@ func countMissed(ctx context.Context, from *viewstore.Reading, in *catalog.Relat
 	return from.CountAfter(ctx, in, after)
 }
 
-// resumption is a stored progress, together with what the inputs have received since. missed counts those rows for each input, and lost
-// says that some of them are no longer stored. empty becomes ivm.Resumption.Empty.
+// resumption is a view's stored progress, together with what its inputs have received since. missed counts the new rows of each input,
+// and lost is set if some of them are no longer stored. empty is set if the view has never had a row: see ivm.Resumption.Empty.
 type resumption struct {
 	*viewstore.Progress
 	missed      map[delta.RelationID]int
 	lost, empty bool
 }
 
-// prefersResuming reports whether a view that could be computed again should resume from r instead, because only its progress has its
-// watermarks. It does not resume if that would make it forget a row on which its query has failed.
+// prefersResuming reports whether a view that has lost its state, and could be computed again, should resume from the stored progress r
+// instead. Resuming preserves the view's watermarks, which are stored nowhere else. The view does not resume if that would make it forget
+// a row on which its query has failed.
 func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	v := k.v
 	if v.fillReason != stateLost || r.Redefined || r.lost || t.lostState {
@@ -178,14 +190,16 @@ func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	return v.rel.Final || len(v.rel.EventTimes) > 0 && knowsFaults
 }
 
-// resume fills the view's circuit, and yields the rows that follow its progress.
+// resume builds the state of the view's empty circuit so that it continues from the stored progress r. It passes to yield only the rows
+// that the view had not emitted at that point.
 func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *resumption, yield func(delta.Delta) error) error {
 	v := k.v
 	v.program.Resume(ivm.Resumption{Progress: r.Progress.Progress, Missed: r.missed, Lost: r.lost, Interrupted: r.Interrupted, Failing: r.Failing,
 		Empty: r.empty, IsAwaited: v.hasOrderedReader && len(v.rel.EventTimes) > 0, Replicated: k.o.Replicated, Expiry: from.Expiry})
 	v.keptStoredRows, t.resumedFrom = true, r.Progress
 	err := v.compute(ctx, from, yield)
-	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing { // The skipped events were not read again, so their faults stay.
+	// A stateless view does not read the earlier events again, so it must keep the stored records of the events that it has skipped.
+	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing {
 		v.faults.replacesStored = false
 	}
 	return err
@@ -200,6 +214,6 @@ func (k *Task) emitResumedWatermarks(t *Step) error {
 	return k.flushOutput(t)
 }
 
-// awaitsCorrection reports whether an event on which the query fails waits for a corrected query instead of being skipped. It does not in
-// the internal views that compute a shard's partial results, because their queries cannot be corrected.
+// awaitsCorrection reports whether an event on which the view's query fails is kept until the query is corrected, instead of being
+// skipped. The internal views that compute a shard's partial results never keep such events, because their queries cannot be corrected.
 func (v *view) awaitsCorrection() bool { return !v.rel.SkipsFaults() && v.rel.PartOf == 0 }

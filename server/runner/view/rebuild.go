@@ -11,20 +11,22 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
-// A checkpoint's manifest has the progress (the watermarks) of each view whose rows depend on when its events came. If the view's own file
-// is lost, its first step rebuilds the circuit as of the checkpoint. The replay then gives the same rows at the same Positions as the run
-// before the crash, which readers and publications may have seen.
+// This file recovers a view whose state file is missing from a checkpoint. The checkpoint's manifest has the watermarks of each view
+// whose rows depend on when its events arrived. With them, the view's first step rebuilds the circuit as of the checkpoint. The replay
+// then gives the same rows at the same Positions as the run before the crash. That matters because other views and publications may have
+// seen those rows.
 
-// savedProgress is the progress of a view at a checkpoint.
+// savedProgress has a checkpoint's Position and time, and the encoded watermarks (times) that a view had at that checkpoint.
 type savedProgress struct {
 	at    log.Position
 	now   time.Time
 	times []byte
 }
 
-// isRebuildable reports whether a checkpoint stores the view's progress, so that rebuild can use it. A member of a cluster does not need
-// that, because it copies a lost state from another member. A shard does, because it may have no replica. A shard that was split is
-// excluded, because the state that it has inherited cannot be computed from its own events.
+// isRebuildable reports whether checkpoints store the view's watermarks, from which rebuild can compute the state if the view's state
+// file is lost. A member of a cluster does not need them, because it copies a lost state from another member. A shard needs them, because
+// it may have no replica. A shard that resulted from a split is excluded, because the state that it has inherited cannot be computed from
+// its own events.
 func (k *Task) isRebuildable() bool {
 	v := k.v
 	isUnsplitShard := k.o.Shard != log.Shard{} && k.o.Split.At.IsZero()
@@ -37,8 +39,9 @@ func (k *Task) isRebuildable() bool {
 	return len(v.rel.EventTimes) > 0 || v.dependsOnPast(k.catalog)
 }
 
-// rebuild computes the circuit's state as of the checkpoint if the view's file was lost and t is the first step after that checkpoint.
-// Otherwise it does nothing. It is called before each step, while k.catalog is still the catalog at the step's start.
+// rebuild computes the circuit's state as of the checkpoint from which the server started, if the view's state file was lost and t is the
+// first step after that checkpoint. Otherwise it does nothing. It is called before each step, while k.catalog is still the catalog at the
+// step's start.
 func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	v, saved := k.v, k.saved
 	k.saved = savedProgress{}
@@ -61,7 +64,8 @@ func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	if err != nil {
 		return k.failFill(ctx, err)
 	}
-	// The heap has the faults and the failing events already.
+	// The computation has reported the rows and events on which the query fails. They were stored before the crash, so they are discarded
+	// here.
 	v.faults.close()
 	v.program.TakeProgress()
 	k.o.UnsavedRecords.Add(v.stats.read.Load())

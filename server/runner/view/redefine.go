@@ -10,12 +10,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file brings a task's view in line with the catalog at the start of a step. redefine handles a step that creates, alters, replaces or
-// drops the view. adaptToInputs runs in every step that is not skipped, and handles what has happened to the view's inputs. Either may leave the
-// circuit empty (open), and Task.compute then computes its state from all input rows.
+// This file brings a task's view in line with the catalog at the start of a step. redefine handles a step that creates, alters, replaces
+// or drops the view. adaptToInputs runs in every step that is not skipped, and handles what has happened to the view's inputs. Either may
+// call open, which leaves the circuit empty. Task.compute then computes the state from all input rows.
 
-// redefine gives the task the definition of a step. A view that is new or has a new query takes over the circuit of its backfill, or starts
-// with an empty circuit if there is no backfill.
+// redefine applies t.Definition, which creates, alters, replaces or drops the task's view. A view that is new or has a new query takes
+// over the circuit of its backfill, or starts with an empty circuit if there is no backfill.
 func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	d, old := t.Definition, k.v
 	if old == nil {
@@ -98,7 +98,8 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	return k.handOverProgress(t, old, b)
 }
 
-// openStoredRows opens the stored rows of a view whose id is new to the task, and reads the interval in which they are out of date, if any.
+// openStoredRows opens the stored rows of a view whose id is new to the task. If the store marks those rows as out of date since some
+// Position, it loads that mark into k.gapInterval.
 func (k *Task) openStoredRows(rel *catalog.Relation) (err error) {
 	k.rows = k.o.Store.Rows(rel)
 	k.gapInterval, err = k.o.Views.OpenUnknown(rel.ID)
@@ -108,8 +109,8 @@ func (k *Task) openStoredRows(rel *catalog.Relation) (err error) {
 // noteCompiled tells the scheduler that a definition has been compiled. It must be called once for each definition.
 func (k *Task) noteCompiled() { k.scheduler.NoteCompiled(k.v.stopCause == nil && k.v.isRecomputed()) }
 
-// open gives the view an empty circuit for the definition rel, or stops it if the query cannot be compiled. compute fills the circuit in
-// the step of its definition, or else in the next step at whose end all relations can be read.
+// open gives the view an empty circuit for the definition rel, or stops the view if the query cannot be compiled. Task.compute builds the
+// circuit's state afterwards, in the step that applies the definition, or else in the next step at whose end all relations can be read.
 func (k *Task) open(rel *catalog.Relation) {
 	v := k.v
 	k.o.routes.remove(v.program)
@@ -123,8 +124,9 @@ func (k *Task) open(rel *catalog.Relation) {
 	}
 }
 
-// adaptToInputs prepares the view for a step. It empties the circuit if a retry is due, or if the changes of an input are not enough to update it,
-// and it updates what depends on other relations.
+// adaptToInputs prepares the view for the step t. It empties the circuit, so that the view is computed again, if a stopped view is due
+// for a retry or if the inputs' changes are not enough to update the view. It also refreshes those properties of the view that depend on
+// other relations.
 func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
@@ -145,7 +147,7 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	k.linkFinerTiers(t, v)
 }
 
-// isReopenedBy reports whether adaptToInputs may empty the circuit.
+// isReopenedBy reports whether adaptToInputs may empty the view's circuit in the step t, so that the step must not be skipped.
 func (k *Task) isReopenedBy(t *Step) bool {
 	if k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) {
 		return true
@@ -154,7 +156,8 @@ func (k *Task) isReopenedBy(t *Step) bool {
 	return slices.ContainsFunc(t.Inputs, wasComputedAgain)
 }
 
-// classify updates the view's properties that depend on other relations, whenever the catalog has changed.
+// classify updates those properties of the view that depend on other relations, if the catalog snap has changed since the last call.
+// ordered is Frame.Ordered, the set of views whose order of changes matters to a view that reads them.
 func (k *Task) classify(snap *catalog.Snapshot, ordered map[delta.RelationID]bool) {
 	v := k.v
 	if v.classifiedCatalog == snap {
@@ -166,7 +169,8 @@ func (k *Task) classify(snap *catalog.Snapshot, ordered map[delta.RelationID]boo
 	k.restrictInherited()
 }
 
-// checkInputs fails if the circuit reads a relation whose changes the step does not have.
+// checkInputs returns an internal error if the circuit reads a relation that is not among the step's inputs, and whose changes it would
+// therefore miss.
 func (t *Step) checkInputs(v *view) error {
 	if v.stopCause != nil || v.checkedProgram == v.program {
 		return nil

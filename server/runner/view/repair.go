@@ -7,20 +7,20 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// An administrator can start the server with --without-views (Options.WithoutViews), in order to drop or replace a view without running it.
-// That is called a repair. In that mode, tables and the column store advance, but the heap of views, the checkpoint and the pin that keeps
-// the log's records for a replay stay where they are, and streams do not expire. A crash can leave the same state, so the next normal start
-// is an ordinary replay.
+// An administrator can start the server with --without-views (Options.WithoutViews), in order to drop or replace a view without running
+// it. That is called a repair. In that mode, tables and the column store advance, and streams do not expire. The views' stored rows and
+// the checkpoint stay as they are, and the log retains all records that a replay from there needs. A crash can leave the same state, so
+// the next normal start is an ordinary replay.
 
 // ErrWithoutViews is the reason why every view is stopped under Options.WithoutViews.
 var ErrWithoutViews = errs.New(errs.Unavailable, "the server was started with --without-views")
 
-// repairedName is a marker file that a start without views leaves in the folder of checkpoints. The next checkpoint
-// removes it.
+// repairedName is the name of a marker file that a start with --without-views creates in the directory of checkpoints. The next
+// checkpoint removes it.
 const repairedName = "repaired"
 
-// noteRepair creates the marker file in a start without views. In a normal start it sets o.repaired if the file exists,
-// so that the replay does not run the views that the repair has dropped or replaced.
+// noteRepair creates the marker file repairedName if the server starts with --without-views. In a normal start it sets o.repaired if that
+// file exists, so that the replay does not run the views that were dropped or replaced under --without-views.
 func (o *Env) noteRepair() error {
 	path := o.FS.PathJoin(o.Dir, repairedName)
 	if !o.WithoutViews {

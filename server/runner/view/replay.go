@@ -13,9 +13,9 @@ import (
 // After a crash the stores are at different Positions, so a view's stored rows may be ahead of the step that is replayed. This file handles
 // such steps: it supplies the view's changes from its store (emitStoredChanges), and fills its circuit without writing rows again (refill).
 
-// readsUnrecorded reports whether v reads a view that has no running circuit, and whose changes emitStoredChanges cannot supply. That
-// concerns a downsampling view with a retention, whose expired time buckets the heap lacks, and any view without a running circuit that
-// reads one.
+// readsUnrecorded reports whether v reads a view whose changes a replay cannot obtain. Such an input has no running circuit, and its
+// changes cannot be read from its stored rows either (emitStoredChanges). That applies to a downsampling view with a retention, whose
+// expired time buckets are not stored, and in turn to any view without a running circuit that reads such a view.
 func (t *Step) readsUnrecorded(v *view) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool {
 		return in.Outcome != nil && in.Outcome.hasUnrecordedChanges && slices.Contains(v.inputs, in.Relation)
@@ -27,8 +27,8 @@ func (t *Step) readsUnrecorded(v *view) bool {
 func (k *Task) emitStoredChanges(t *Step) error {
 	t.output = nil
 	k.o.Changes.Revoke(k.v.rel.ID, t.Ticks.To)
-	// A restart replaces all rows of an append-only view. Only the last restart is recorded, so a definition before it is assumed to have
-	// caused a restart too.
+	// The views that read an append-only view must be computed again if this step replaced all its rows (Rows.Restart). The store records
+	// only the last such replacement, so any definition before that one is assumed to have replaced all rows too.
 	if restarted := k.rows.Restarted(); restarted == t.To || t.Definition != nil && t.To.Less(restarted) {
 		t.noteFilled(k.v, true)
 	}
@@ -40,26 +40,28 @@ func (k *Task) emitStoredChanges(t *Step) error {
 	})
 }
 
-// A replay computes a new or replaced view in the tick of its definition, as the first run did. A later tick would not do: a view that
-// keeps its rows would miss the events in between, and a final view or a temporal join would get other rows. The stores may be anywhere
-// after a crash, so each is read as of that tick:
+// A replay computes a new or replaced view in the tick of its definition, as the original run did. A later tick would be wrong: a view
+// that keeps its stored rows would miss the events in between, and a view with a temporal join or with emit = 'on_window_close' would get
+// other rows. After a crash each store may be at a different Position, so each is read as of the definition's tick:
 //
-//   - The heap of tables may be ahead, and is read through its undo records.
+//   - The tables may be ahead, and are read through their undo records.
 //   - The column store may be ahead, and its later events are left out.
-//   - The views that the view reads may be ahead, and are read through their undo records, or without the later entries of their journals.
-//   - The view's own rows are behind the tick, and are written as usual; or they have the tick, and only the circuit is filled.
+//   - The input views may be ahead. They are read through their undo records or, if they are append-only, without their later rows.
+//   - If the view's own rows are behind the tick, they are written as usual. If they include the tick, only the circuit's state is
+//     computed.
 //
-// Streams and append-only views do not expire between such a definition and the checkpoint that follows it.
+// Rows of streams and append-only views do not expire between such a definition and the checkpoint that follows it.
 
-// isDefinedIn reports whether a definition in this step has emptied the view's circuit, and the circuit can be filled again even if some
-// store is already ahead of the step.
+// isDefinedIn reports whether a definition in the step t has emptied the view's circuit, and the step has a snapshot from which to
+// compute the state. In a replay, such a step has a snapshot even if some store is already ahead of it.
 func (k *Task) isDefinedIn(t *Step) bool {
 	v := k.v
 	return v.isEmpty() && !v.isRecomputed() && v.sharedFillAt == t.To && t.Version != nil
 }
 
-// refill fills the circuit of a view whose rows the heap already has for the step. The circuit is emptied again, so that the view has lost
-// its state, if it computes other rows than those stored, as after a failed computation, or if the view has stopped later.
+// refill computes the circuit's state in a replayed step whose output is already stored, and writes no rows. It leaves the circuit empty,
+// as after a loss of state, in two cases: the view stopped later in the original run, or the computed rows differ from the stored rows,
+// as they do if the original computation failed.
 func (k *Task) refill(ctx context.Context, t *Step) error {
 	v := k.v
 	lost, err := k.o.Views.WasLost(v.rel.ID, t.To)
@@ -76,7 +78,7 @@ func (k *Task) refill(ctx context.Context, t *Step) error {
 	}
 	defer func() { _ = rows.Close() }()
 	if columns != nil {
-		_ = columns.Close() // read takes its own snapshot.
+		_ = columns.Close() // Task.read takes its own snapshot of the column store.
 	}
 	if err := t.prepareFill(ctx, v, t.Version.Value); err != nil {
 		return k.fail(ctx, err)
@@ -101,8 +103,9 @@ func (k *Task) refill(ctx context.Context, t *Step) error {
 	return nil
 }
 
-// failFill handles an error in computing the circuit from its inputs as fail does, with one exception. If a replay can no longer read the
-// inputs as of the step, the view is computed later instead, in the next step at which all relations can be read.
+// failFill handles an error from computing the circuit's state from the inputs. It acts like Task.fail, with one exception. If a replay
+// can no longer read the inputs as of the step, the view is not stopped, but computed in the next step at which all relations can be
+// read.
 func (k *Task) failFill(ctx context.Context, err error) error {
 	if !errors.Is(err, viewstore.ErrPastLost) {
 		return k.fail(ctx, err)
@@ -111,7 +114,7 @@ func (k *Task) failFill(ctx context.Context, err error) error {
 	return nil
 }
 
-// agreesWithStored fills the view's circuit, and reports whether the stored rows need no change.
+// agreesWithStored computes the circuit's state from the inputs, and reports whether the stored rows need no change to match the result.
 func (k *Task) agreesWithStored(ctx context.Context, t *Step, from *viewstore.Reading) (bool, error) {
 	v := k.v
 	if v.rel.AppendOnly {

@@ -26,13 +26,15 @@ type routeKey struct {
 	column   int
 }
 
-// routeGroup has the programs that select by one column. route is nil until it is needed.
+// routeGroup has the programs of the views that filter one relation by the same column. route is built on first use, and reset to nil
+// whenever a program is added or removed.
 type routeGroup struct {
 	selections map[*ivm.Program]*ivm.Selection
 	route      *route
 }
 
-// route maps a value to the indexes of the programs that select it. It never changes.
+// route maps each value of a filter column to the views that select it. The field indexes numbers the views' programs, and the other two
+// maps list those numbers. A route is immutable.
 type route struct {
 	indexes  map[*ivm.Program]int
 	integers map[int64][]int
@@ -55,7 +57,7 @@ func (r *routes) add(p *ivm.Program) {
 	}
 }
 
-// remove undoes add. p may be nil, or unknown.
+// remove unregisters a program that add has registered. It does nothing if p is nil or is not registered.
 func (r *routes) remove(p *ivm.Program) {
 	if p == nil {
 		return
@@ -74,7 +76,8 @@ func (r *routes) remove(p *ivm.Program) {
 	}
 }
 
-// find returns the route for a selection's column, or nil if fewer than two views select by it. A single view is as fast with its own filter.
+// find returns the route, a map from values to views, for the column by which s filters. It returns nil if fewer than two views filter by
+// that column, because a single view is just as fast with its own filter.
 func (r *routes) find(s *ivm.Selection) *route {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,14 +113,16 @@ func (r *routes) selectRows(j *changes.Joined, p *ivm.Program, s *ivm.Selection)
 		return nil, false
 	}
 	divided := changes.Derive(j, route, func() [][]int32 { return route.divide(d, s.Column) })
-	if divided == nil || len(divided[index]) > d.Len()/2 { // more rows are not worth a copy
+	// If the view selects more than half of the rows, copying them costs more than it saves.
+	if divided == nil || len(divided[index]) > d.Len()/2 {
 		return nil, false
 	}
 	return divided[index], true
 }
 
-// divide returns the indexes of the rows that each program selects, or nil if it cannot tell. A NULL may be sent to the views that select the
-// value in its slot of the Arrow array, and their filters then drop it.
+// divide returns, for each program of the route, the indexes of the rows of d that its filter selects. It returns nil if d is empty or
+// the column cannot be routed. NULLs are not checked: a NULL is routed by whatever value its slot in the Arrow array holds, and the
+// view's own filter then drops it.
 func (r *route) divide(d delta.Delta, column int) [][]int32 {
 	if d.Len() == 0 || column >= int(d.Rows.NumCols()) {
 		return nil
@@ -152,7 +157,8 @@ func sendRow(divided [][]int32, row int, targets []int) {
 	}
 }
 
-// selectionOf returns the selection by which the view may be routed the rows of a relation, or nil.
+// selectionOf returns the values of one column by which the view filters the relation id, as in WHERE tenant = 7, or nil if it has no
+// such filter.
 func (v *view) selectionOf(id delta.RelationID) *ivm.Selection {
 	for i := range v.program.Selections {
 		if s := &v.program.Selections[i]; s.Relation == id {

@@ -15,8 +15,8 @@ import (
 )
 
 // This file connects a view to package checkpoint. Restore loads the circuit's state at the server's start, and Save adds it to a new
-// checkpoint. A saved state fits only the plan that wrote it, so after a mismatch (errs.Conflict) Restore tries the plans of earlier
-// definitions and of earlier releases.
+// checkpoint. A saved state fits only the plan that wrote it. After a mismatch (errs.Conflict), Restore therefore tries the plans that
+// result from earlier definitions of the view and its inputs, and then the plan of earlier releases.
 
 // Restore loads the view's circuit from a checkpoint, which may be nil. A circuit whose file is missing, damaged or written for another
 // plan stays empty, and is computed from its inputs later.
@@ -25,8 +25,8 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	if !saved.Has(v.rel.ID) || v.stopCause != nil || k.rows.IsIncomplete() {
 		return nil
 	}
-	// Ignore the checkpoint if the view has stopped or lost its state since. A replay would otherwise give the circuit changes that never
-	// reached the stored rows.
+	// The checkpoint is ignored if the view has stopped or lost its state since it was written. A replay would otherwise give the circuit
+	// changes that never reached the stored rows.
 	if lost, err := k.o.Views.WasLost(v.rel.ID, saved.Position()); lost || err != nil {
 		return err
 	}
@@ -45,7 +45,8 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		}
 	}
 	if errs.Is(err, errs.Conflict) {
-		// A view that cannot be computed again is worth running in the form that an earlier release has compiled.
+		// The checkpoint may have been written by an earlier release, with another plan. If the view cannot be computed again, it is better to
+		// run that older plan than to lose the state.
 		needsItsState := v.rel.Final || k.catalog.FindExpiringInput(v.rel) != nil
 		if needsItsState && v.openLegacy() == nil {
 			err = read()
@@ -54,20 +55,25 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 	switch {
 	case err == nil:
 		v.start()
-		v.program.MoveTo(saved.Position()) // The file may be that of an earlier checkpoint.
+		// An unchanged view reuses the file of an earlier checkpoint, so the loaded state may have an older Position.
+		v.program.MoveTo(saved.Position())
 	case k.stopIfPanicked(err):
 	case errs.Is(err, errs.Conflict):
 		k.open(v.rel)
-	case k.o.Stopping != nil && k.o.Stopping.Err() != nil: // The stop may have ended a wait for a file descriptor, which is no damage.
+	// The server is shutting down, which may have interrupted a wait for a file descriptor. The error then indicates no damage.
+	case k.o.Stopping != nil && k.o.Stopping.Err() != nil:
 		return k.o.Stopping.Err()
-	case vfs.Scarce(err) && k.o.Watch.MayGiveUp(v.rel): // The view is being dropped, perhaps to free the disk.
+	// A resource such as disk space is short, and the view is being dropped, perhaps to free that space.
+	case vfs.Scarce(err) && k.o.Watch.MayGiveUp(v.rel):
 		k.stopView(watchdog.ErrSuperseded)
-	case vfs.Scarce(err): // The file is intact, and may have the only copy of the state.
+	// A resource is short, but the file is intact and may have the only copy of the state, so the error is returned.
+	case vfs.Scarce(err):
 		return err
 	case errs.Is(err, errs.Corrupt):
 		k.o.ReportDamage(err)
 		k.open(v.rel)
-	case errs.Is(err, errs.Limit): // An eviction has met a damaged store, which concerns this view alone.
+	// Evicting the loaded state has hit a damaged on-disk store, which concerns this view alone.
+	case errs.Is(err, errs.Limit):
 		k.stopView(err)
 	default:
 		return err
@@ -85,7 +91,8 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 	d.EvictsRestored = !fits || v.o.EvictAlways
 	err := errs.Guard(func() error {
 		v.program.SetSizes(v.o.circuitSizes())
-		// The disk is set before Restore, which may evict, and again afterwards to attach the state that the checkpoint has on disk.
+		// UseDisk is called twice. The first call lets Restore evict state while it loads. The second call attaches the state that was already on
+		// disk when the checkpoint was written.
 		if err := v.program.UseDisk(d, false); err != nil {
 			return err
 		}
@@ -102,12 +109,13 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 	return err
 }
 
-// reserve takes memory for the view's checkpoint, evicts other views if necessary, and reports whether the checkpoint fits.
+// reserve takes size bytes from the memory pool for the state that is about to be loaded from a checkpoint. It evicts the state of other
+// views if necessary, and reports whether the whole size fits.
 func (k *Task) reserve(size limit.Bytes) (fits bool) {
 	for !k.v.account.SetState(size) {
 		if !k.o.Neighbours.EvictIdle() {
-			// The state will move to disk while it is read, so reserve only a small share. Reserving its whole size would leave the other
-			// views no memory meanwhile.
+			// The state does not fit, and will be evicted to disk while it is loaded, so only a small share of the pool is reserved. Reserving the
+			// whole size would leave the other views no memory meanwhile.
 			k.v.account.SetState(k.o.Memory.Limit() / minEvictionShare)
 			return false
 		}
@@ -129,8 +137,9 @@ func (k *Task) NameOperators(w *checkpoint.Writer) {
 	}
 }
 
-// Save adds the view to a checkpoint whose Position and catalog it has reached. w is nil if the circuit is saved there already. cleanup
-// must be called once the checkpoint is durable.
+// Save adds the view's state to the checkpoint that w is writing. The view must have reached the given Position and catalog, which are
+// those of the checkpoint. w is nil if an existing checkpoint already has the state at that Position. cleanup must be called once the
+// checkpoint is durable.
 func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapshot) (cleanup func() error, _ error) {
 	if k.interruption != nil {
 		return nil, k.interruption
@@ -140,11 +149,14 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 	if w == nil || !v.isRunning() {
 		return cleanup, nil
 	}
-	v.program.SetSizes(k.o.circuitSizes()) // The sizes change once all members of a cluster are upgraded.
+	// The sizes are refreshed because they change once all members of a cluster have been upgraded.
+	v.program.SetSizes(k.o.circuitSizes())
 	if k.o.EvictAlways && v.store != nil {
-		_ = v.store.Suspend() // Add meets the error again.
+		_ = v.store.Suspend() // If this fails, w.Add below reports the same error.
 	}
-	if v.store != nil && v.store.Reclaims() != v.savedReclaims { // Reusing the last checkpoint's files would keep deleted keys on disk.
+	// If the store of evicted state has freed disk space, the view counts as changed. Reusing the last checkpoint's files would keep the
+	// deleted keys on disk.
+	if v.store != nil && v.store.Reclaims() != v.savedReclaims {
 		v.savedReclaims = v.store.Reclaims()
 		v.stateVersion++
 	}
@@ -154,7 +166,8 @@ func (k *Task) Save(w *checkpoint.Writer, at log.Position, snap *catalog.Snapsho
 		c.Progress = v.program.Times()
 	}
 	switch err := w.Add(c); {
-	case errors.Is(err, lsm.ErrNotResumed) && !vfs.Scarce(err): // The view's next step would fail too.
+	// The store of evicted state cannot be reopened. The view's next step would fail too, so the view stops.
+	case errors.Is(err, lsm.ErrNotResumed) && !vfs.Scarce(err):
 		k.stopView(state.Unusable(err))
 	case !k.stopIfPanicked(err):
 		return cleanup, err

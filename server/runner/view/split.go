@@ -26,25 +26,29 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file divides the streams, and the rows and state of the views over them, when a shard is split into several smaller shards.
+// This file handles the split of a shard into several smaller shards. Each new shard starts with a copy of the old shard's stores, and
+// removes what belongs to the other new shards. planSplit chooses a method for each view, and CheckSplit uses it to refuse an impossible
+// split in advance. On a new shard, BeginDivision divides the streams, and Division.Divide then divides the rows and the state of each
+// view.
 
-// inheritance is the way in which a sharded view is divided when its shard is split. Each new shard, a child, begins with the stores of the
-// larger shard, its parent. Before its first tick the child removes what belongs to its siblings. A circuit's state cannot be taken apart, so
-// the state is computed again, kept whole by every child, or kept whole by one child, the heir.
+// inheritance is the way in which a sharded view is divided when its shard is split. Each new shard, a child, begins with the stores of
+// the larger shard, its parent. Before its first tick the child removes what belongs to its siblings. A circuit's state cannot be divided
+// by key, so there are three choices: the state is computed again, every child keeps all of it, or only one child, the heir, keeps it.
 type inheritance uint8
 
 const (
-	// computeAgain is for a view whose rows follow from the stored rows of its inputs.
+	// computeAgain means that each new shard computes the view from its own share of the inputs. It is for a view whose rows follow from the
+	// stored rows of its inputs.
 	computeAgain inheritance = iota
-	// byKey means that every child keeps the state, and emits only the rows of its own keys.
+	// byKey means that every new shard keeps the whole state, but emits only the rows of its own shard keys.
 	byKey
-	// toHeir is for a view that is correct however the events are divided. One new shard, the heir, keeps the state, and the other children
-	// begin without events.
+	// toHeir means that one new shard, the heir, keeps the whole state, and the other new shards compute the view without any events. It is
+	// for a view that is correct however the events are distributed over the shards.
 	toHeir
 )
 
-// planSplit decides for each sharded view whether the new shards compute it again or keep its state. Errors: 0A000 for a view that cannot be
-// divided.
+// planSplit decides for each sharded view whether the new shards of a split compute it again or keep its state. It fails with SQLSTATE
+// 0A000 if a view or a stream cannot be divided.
 func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritance, error) {
 	inheritances, obstacles := map[delta.RelationID]inheritance{}, []string(nil)
 	for _, rel := range from.Catalog.Relations() {
@@ -68,7 +72,8 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 			why = "it is not running"
 		case slices.ContainsFunc(from.Catalog.WithSources(v.rel), func(in *catalog.Relation) bool { return in.Kind == catalog.Rejected }):
 			why = "it reads rejected records"
-		case v.rel.Spread.Partitions > 0: // The rows have the shard key as a column.
+		// The view's rows have the shard key as a column, so each new shard can tell which rows are its own.
+		case v.rel.Spread.Partitions > 0:
 		case v.rel.Spread.ByKey:
 			why = "it groups or joins by the shard key, and its rows do not show that key"
 		default:
@@ -104,8 +109,9 @@ func lacksEvents(v *view, from *viewstore.Reading) bool {
 	})
 }
 
-// findHeirObstacle returns the reason why the heir, the one new shard that inherits undivided state, cannot keep a view's state, or "". The
-// heir must be able to retract the input rows that move to the other new shards, because those shards may retract the rows later.
+// findHeirObstacle returns the reason why a view's whole state cannot go to a single new shard of a split (the heir), or "" if it can.
+// The rows of the view's input views may move to the other new shards, which may retract them later. The heir must therefore be able to
+// retract those rows from its state at the time of the split.
 func (o *Env) findHeirObstacle(v *view, inheritances map[delta.RelationID]inheritance) string {
 	for _, id := range v.inputs {
 		k := o.Neighbours.Find(id)
@@ -124,7 +130,7 @@ func (o *Env) findHeirObstacle(v *view, inheritances map[delta.RelationID]inheri
 	return ""
 }
 
-// withColumns calls fn with a reading that has the column store as it is now.
+// withColumns calls fn with a copy of the given Reading that reads a fresh snapshot of the column store.
 func (o *Env) withColumns(from viewstore.Reading, fn func(viewstore.Reading) error) error {
 	columns, err := o.Columnar.Snapshot()
 	if err != nil {
@@ -134,8 +140,8 @@ func (o *Env) withColumns(from viewstore.Reading, fn func(viewstore.Reading) err
 	return errors.Join(fn(from), columns.Close())
 }
 
-// CheckSplit fails if the views, which must be idle, could not be divided among smaller shards. uneven reports that one new shard would
-// inherit the whole state of some view. Errors: 0A000.
+// CheckSplit fails with SQLSTATE 0A000 if the views could not be divided among smaller shards. The views must be idle. uneven is true if
+// one new shard would inherit the whole state of some view.
 func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, err error) {
 	err = o.withColumns(viewstore.Reading{Catalog: snap, Now: now}, func(from viewstore.Reading) error {
 		inheritances, err := o.planSplit(&from)
@@ -145,17 +151,18 @@ func (o *Env) CheckSplit(snap *catalog.Snapshot, now time.Time) (uneven bool, er
 	return uneven, err
 }
 
-// Division reduces the views that a new shard has copied from a larger shard, its parent, to the new shard's share. Its caller owns all
-// tasks.
+// Division runs on a new shard that has started with a copy of a larger shard's stores. It reduces the copied views to the new shard's
+// share. Its caller must have exclusive use of all tasks.
 type Division struct {
 	o            *Env
 	inheritances map[delta.RelationID]inheritance
 	from         viewstore.Reading
-	// to is the end of the first step, in whose batches the rows change.
+	// to is the Position at which the new shard's first step ends. The removal of other shards' rows is committed with that step.
 	to log.Position
 }
 
-// BeginDivision divides the streams. from has the parent's catalog, time and tables.
+// BeginDivision removes the events of other shards from the streams of a new shard, and returns the Division with which the caller then
+// divides each view. The given Reading has the catalog, the time and the tables of the shard that was split.
 func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.Position) (*Division, error) {
 	from.RowsOf = func(id delta.RelationID) heap.Reader {
 		if k := o.Neighbours.Find(id); k != nil && k.splitBatch != nil {
@@ -178,7 +185,8 @@ func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.
 	})
 }
 
-// Divide divides one sharded view. The views that it reads must have been divided before. t is an empty step.
+// Divide reduces the sharded view of the task k to this shard's share. The views that it reads must have been divided before. t is a step
+// without changes.
 func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	v := k.v
 	t.task = k
@@ -202,7 +210,7 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	return nil
 }
 
-// keepsAll reports whether this shard is the heir of the view's whole state.
+// keepsAll reports whether this shard is the one new shard of the split that inherits the view's whole state.
 func (d *Division) keepsAll(v *view) bool {
 	return d.inheritances[v.rel.ID] == toHeir && d.o.Split.Heir(d.o.Shard)
 }
@@ -231,7 +239,8 @@ func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
 	return d.compute(ctx, k, t, func(from *viewstore.Reading) error { return v.compute(ctx, from, store) })
 }
 
-// compute gives the view a new circuit, and has fill compute it from the rows that its inheritance leaves to this shard.
+// compute gives the view an empty circuit, and calls the function fill to compute the state from this shard's share of the inputs. If
+// another new shard inherits the view's whole state, fill sees no events of sharded streams.
 func (d *Division) compute(ctx context.Context, k *Task, t *Step, fill func(*viewstore.Reading) error) error {
 	v, from := k.v, d.from
 	inherited, wasRunning := v.program, v.isRunning()
@@ -274,8 +283,8 @@ func (d *Division) writePending(ctx context.Context, k *Task) error {
 	})
 }
 
-// passToReaders passes a change of a divided view to the views that read it and keep all of the parent shard's state, so that they retract
-// the rows which their input loses.
+// passToReaders applies a change of a divided view to those views over it whose whole state this shard inherits. They thereby retract the
+// input rows that have moved to other shards.
 func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error {
 	for _, k := range d.o.Neighbours.List() {
 		reader := k.v
@@ -333,7 +342,8 @@ func (o *Env) splitStreams(ctx context.Context, from *viewstore.Reading) error {
 
 var errKeysMoved = errs.New(errs.Unavailable, "its state is inherited from a larger shard by the shard key, and the stream's topic has got more partitions: create it again")
 
-// restrictInherited keeps a view that may have inherited the state of a larger shard from emitting the rows of other shards' keys.
+// restrictInherited makes the view emit only the rows of this shard's keys. That is necessary if the view may have inherited the state of
+// a larger shard in a split, because that state also has the keys of the other new shards.
 func (k *Task) restrictInherited() {
 	v := k.v
 	if k.o.Split.At.IsZero() || v.stopCause != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file reports a view's rates, usage and size, for the view's status and for EXPLAIN. Only the task's owner may touch the circuit, so
-// the owner copies the numbers in Describe, and other goroutines read that copy. Rates are computed from samples of the
-// counters.
+// This file reports a view's rates, usage and size, for the view's status and for EXPLAIN. Only the goroutine that owns the task may
+// touch the circuit, so that goroutine copies the numbers in Describe, and other goroutines read the copy through Status and Explain.
+// Rates are computed from samples of the counters, which are taken before steps (sampleStats).
 
 const (
 	// rateWindow is the period over which rates are averaged, and sampleInterval is how often the counts are sampled.
@@ -31,10 +31,11 @@ type stepStats struct {
 	steps        int64
 	lastStepTime time.Duration
 	steppedAt    time.Time
-	// running is nil between steps, and endedCPU is a copy of usage.CPU. Any goroutine may load them.
+	// running describes the step in progress, and is nil between steps. endedCPU is a copy of usage.CPU, the CPU time of the finished steps.
+	// Any goroutine may load both.
 	running  atomic.Pointer[runningStep]
 	endedCPU atomic.Int64
-	// samples are copies of the counts, taken before a tick and at most once a second.
+	// samples are earlier values of the counters, from which rates are computed. They are taken before a step, at most once a second.
 	samples []statsSample
 }
 
@@ -48,7 +49,7 @@ type statsSample struct {
 // status is the description of a view that its task publishes for other goroutines, which must not touch the circuit.
 type status struct {
 	snapshot atomic.Pointer[statusSnapshot]
-	stale    atomic.Bool // the view has changed since it was described
+	stale    atomic.Bool // stale is set if the view has changed since Describe stored the snapshot.
 }
 
 // statusSnapshot is the status of one view at one moment.
@@ -68,8 +69,9 @@ func (v *view) takeSample(now time.Time) statsSample {
 	return m
 }
 
-// trimSamples returns the samples after which a step has ended within rateWindow. The sample before a long step is thus kept although it is
-// older. steppedAt is the end of the newest step.
+// trimSamples drops the samples that are too old for computing rates. It keeps a sample if that was taken within rateWindow, or if the
+// steps that followed it ended within rateWindow, so the sample before a long step is kept although it is older. steppedAt is the end of
+// the newest step.
 func trimSamples(samples []statsSample, steppedAt, now time.Time) []statsSample {
 	for ; len(samples) > 0; samples = samples[1:] {
 		ended := steppedAt
@@ -92,7 +94,7 @@ func (k *Task) sampleStats() {
 	}
 }
 
-// Describe publishes the status of the view.
+// Describe copies the view's current status to where Status and Explain, which other goroutines call, can read it.
 func (k *Task) Describe() {
 	v := k.v
 	defer k.status.stale.Store(false)
@@ -125,7 +127,7 @@ func (k *Task) Describe() {
 	k.status.snapshot.Store(d)
 }
 
-// hasNewState reports whether the view has been computed, emptied or stopped since Describe.
+// hasNewState reports whether the view has been computed, emptied or stopped since Describe last published its status.
 func (k *Task) hasNewState() bool {
 	last, v := k.status.snapshot.Load(), k.v
 	if last == nil || v == nil {
@@ -135,10 +137,12 @@ func (k *Task) hasNewState() bool {
 	return last.Backfilling != v.isEmpty() || wasStopped != isStopped
 }
 
-// measure sets the rate and the usage of the view, and returns those of each node of its circuit.
+// measure sets the output rate and the resource usage in d from the samples of the last rateWindow. It returns the rate and the lag of
+// each node of the circuit.
 func (d *statusSnapshot) measure(now time.Time) []ivm.Activity {
 	first := d.now
-	if cpu := d.stats.readCPU(); cpu > d.now.usage.CPU { // A step has begun since Describe.
+	// The view has used CPU time since this status was published, so a step has begun since then.
+	if cpu := d.stats.readCPU(); cpu > d.now.usage.CPU {
 		d.now.usage.CPU, d.now.steppedAt = cpu, now
 	}
 	if samples := trimSamples(d.samples, d.now.steppedAt, now); len(samples) > 0 {
@@ -169,7 +173,8 @@ func (d *statusSnapshot) measure(now time.Time) []ivm.Activity {
 	return nodes
 }
 
-// IsStale reports whether the view has changed since Describe. Any goroutine may call it, and likewise Status and Explain.
+// IsStale reports whether the view has changed since Describe last published its status. Any goroutine may call IsStale, Status and
+// Explain.
 func (k *Task) IsStale() bool { return k.status.stale.Load() }
 
 // Status returns the view's status as of the last Describe. ok is false if the task had no view then.

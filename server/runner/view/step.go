@@ -23,27 +23,28 @@ import (
 // sets the Step's Result. The changes themselves are not in the Step: the task reads them from the changes.Buffer, and adds its own output
 // there for the views that read it.
 
-// Frame is the end of a tick, as the steps that end there need it. The tick's changes are in the changes.Buffer.
+// Frame describes the end of a tick, for the steps that end there. It does not have the tick's changes, which are in the changes.Buffer.
 type Frame struct {
 	At      log.Position
 	Catalog *catalog.Snapshot
-	// Moment is the time of the tick. Its Appends, the order in which the streams' rows arrived, are left out because they are in the
-	// changes.Buffer under the id Arrivals.
+	// Moment has the time of the tick. Its field Appends, the order in which the streams' rows arrived, is nil here, because that order is in
+	// the changes.Buffer under the id Arrivals.
 	Moment ivm.Moment
 	// Orders are the decisions that the log's writer has recorded in the tick's last append, such as which rows expire.
 	Orders tick.Orders
-	// Arrival is the time, in Unix microseconds, from which the rows that views append in the tick age.
+	// Arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the tick.
 	Arrival int64
-	// Expirations say which rows of append-only views expire in the tick. Those views end a step at this frame.
+	// Expirations say which rows of append-only views expire in the tick. The scheduler makes those views end a step at this tick.
 	Expirations []columnar.RelationChange
 	// Ordered has the views whose order of changes matters, because a temporal join or a view with emit = 'on_window_close' reads them,
 	// directly or not.
 	Ordered map[delta.RelationID]bool
-	// Erasures are the tick's erasures of keys. They are set only if the tick changes no definitions other than those of materialized views.
+	// Erasures are the tick's orders to erase all events of a key. They are set only if the tick changes no definitions other than those of
+	// materialized views.
 	Erasures []*catalog.Erasure
 	// Merged says that the tick has several appends.
 	Merged bool
-	// Past says that the tick is replayed and some store is already ahead of it.
+	// Past is set if the tick is replayed after a restart and some store already has the writes of later ticks.
 	Past bool
 }
 
@@ -56,7 +57,7 @@ type Step struct {
 	Frame    *Frame
 	From, To log.Position
 	Records  int64
-	// Version is a counted reference to the version (the catalog and the stores) at To, or nil if there is none.
+	// Version is a counted reference to the snapshot of the catalog and the stores at the Position To, or nil if there is no such snapshot.
 	Version *views.Held[*version.Version]
 	Inputs  []Input
 	// Definition is nil unless the step changes the view's definition.
@@ -67,24 +68,27 @@ type Step struct {
 	IsRead bool
 	// ExpiredInputs are those of Inputs whose rows may expire in any tick of the step.
 	ExpiredInputs []delta.RelationID
-	// HasWritten says that the snapshots of Version may lack writes of earlier steps.
+	// HasWritten is set if an earlier step has written to the view's store after the snapshot Version was taken. The step must then add a
+	// newer snapshot of the view's rows to Version.
 	HasWritten bool
 	Result
 
 	task *Task
-	// expiryPausedAt is the time at which the log was resumed after a restore to the past, or at which its clock jumped. Nothing expires for one
-	// retention period after that. The value is cached (knowsExpiryPause), because a large step calls the circuit several times, and the time
-	// buckets of a downsampling view must all expire in the first call.
+	// expiryPausedAt is the time at which the log was resumed after a point-in-time restore, or at which its clock jumped. Nothing expires
+	// for one retention period after that. The value is read once per step, and knowsExpiryPause is set once it has been read. It must stay
+	// the same throughout the step, because a large step calls the circuit several times, and the time buckets of a downsampling view must
+	// all expire in the first call.
 	expiryPausedAt   time.Time
 	knowsExpiryPause bool
 	// output is the part of the view's change that is not in the changes.Buffer yet.
 	output changes.Deltas
-	// watermarkRuns has the watermarks that go with the view's new rows, for the views that read it, until they are moved to output.
+	// watermarkRuns has the watermarks that belong to the view's new rows. They are moved to output together with those rows, for the views
+	// that read this view.
 	watermarkRuns ivm.Runs
 	// fill is set if the step has computed the view from all its input rows, and the views that read it may have to be computed again too.
 	fill *fillReport
-	// emittedRows counts the rows that the step has output so far. expiredRows counts the first of these rows, with which a downsampling view has
-	// retracted its expired time buckets before it took any input.
+	// emittedRows counts the rows that the step has output so far. expiredRows is the value that emittedRows had before the step processed
+	// any input. Those first rows retract the expired time buckets of a downsampling view.
 	emittedRows, expiredRows int64
 	// resumedFrom is set if the step has rebuilt the circuit from the watermarks that were stored with the view's rows.
 	resumedFrom *viewstore.Progress
@@ -94,15 +98,17 @@ type Step struct {
 
 // Result is what a step tells the scheduler.
 type Result struct {
-	// Outcome and State are nil if they have not changed.
+	// Outcome describes the view to the views that read it, and is nil if it has not changed. State describes the view to queries. If it is
+	// nil, the previous State still applies.
 	Outcome *Outcome
 	State   *version.State
 	// Wrote says that the step has changed the view's store, so that earlier snapshots of the stores are out of date for the view.
 	Wrote bool
-	// IsSaved says that the view which the step has defined needs no checkpoint of its own, because computing it at any later tick of a
-	// replay gives the same rows.
+	// IsSaved is set by a step that applies a definition, if the view needs no immediate checkpoint. That is so if a replay would get the
+	// same rows by computing the view at any later tick.
 	IsSaved bool
-	// Timed says that the view needs ticks that change none of its inputs. Quiet is how long it can do without such ticks, or 0.
+	// Timed is set if the view must take a step even in ticks that change none of its inputs. Quiet is how long it can nevertheless do
+	// without such steps, or 0.
 	Timed bool
 	Quiet time.Duration
 }
@@ -138,8 +144,8 @@ func (t *Step) outcomeOf(id delta.RelationID) *Outcome {
 // Input is a relation that a step reads.
 type Input struct {
 	Relation delta.RelationID
-	// Outcome describes an input view at the end of the step, and is nil for other relations. Held says that the view waits for this step,
-	// which may therefore inspect its state.
+	// Outcome describes an input view at the end of the step, and is nil for other relations. Held is set if the scheduler holds that input
+	// view back until this step ends, so that the step may inspect the input's operator state.
 	Outcome *Outcome
 	Held    bool
 }
@@ -162,12 +168,12 @@ func (d *Definition) ID() delta.RelationID {
 	return d.After.ID
 }
 
-// Arrivals is a pseudo-relation in the changes.Buffer, which has the order of the appends to streams with a watermark. No catalog object has
-// this id.
+// Arrivals is the id of a pseudo-relation in the changes.Buffer. Its changes give the order of the appends to streams that have a
+// watermark. No catalog object has this id.
 const Arrivals delta.RelationID = 1<<28 - 1
 
-// Announce wakes the queries that wait for the view at the step's version. It also wakes those that wait for a view which the step has
-// dropped or replaced, so that they check again.
+// Announce wakes the queries that wait for the view to be added to t.Version, the snapshot at the step's end. It also wakes the queries
+// that wait for a view which the step has dropped or replaced, so that they check again.
 func (t *Step) Announce() {
 	if d := t.Definition; d != nil && d.Before != d.ID() {
 		t.Version.Arrive(d.Before)

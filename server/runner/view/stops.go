@@ -12,23 +12,24 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// When a stopped view is replaced, the events that it has missed get the new query. The cause of a stop, such as a lack of memory, need not
-// recur in a replay, which would then give those events to the old query, and so compute other rows than those that were published. The
-// record of the replacement therefore says where the view had stopped, and a replay stops it there too. Only a single node does this: a
-// member of a cluster copies a stopped view from the others.
+// This file makes a replay stop a view where it stopped in the original run. When a stopped view is replaced, the new query processes the
+// events that the view has missed. But the cause of the stop, such as a lack of memory, need not recur in a replay. The old query would
+// then process those events, and compute other rows than those that were published. The catalog record of the replacement therefore says
+// where the view had stopped (FindStop), and a replay stops it there too (ReadStops, repeatStop). A member of a cluster does not do this,
+// because it copies a stopped view from the other members.
 
-// recordedStop tells a replay where a view stopped in the original run. The view took no input beyond the Position after, for as long as
-// the version of its definition was less than belowVersion.
+// recordedStop tells a replay where a view stopped in the original run. The field after is the last Position whose input the view
+// processed. The stop applies only while the catalog version of the view's definition is less than belowVersion.
 type recordedStop struct {
 	after        log.Position
 	belowVersion uint64
 }
 
-// FindStop returns the Position after which a view that goes on from its stored rows has stopped, for catalog.Record.StoppedAfter. It is
-// zero for any other view. Any goroutine may call it.
+// FindStop returns the last Position whose input a stopped view has processed, for catalog.Record.StoppedAfter. It returns zero unless
+// the view has stopped and can resume from its stored rows. Any goroutine may call it.
 func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
-	// The stored progress alone does not prove a stop. It is still marked as interrupted while a view resumes, and that view may process
-	// its missed events before the replacement commits.
+	// The task must confirm the stop, because the stored mark of an interruption does not prove it. That mark is still there while a view
+	// resumes, and such a view may process its missed events before the replacement commits.
 	k := o.Neighbours.Find(id)
 	if o.Replicated || k == nil || !k.Latest().isStopped() {
 		return log.Position{}, nil
@@ -48,7 +49,8 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 	return p.At, nil
 }
 
-// ReadStops reads the recorded stops from the catalog's topic, before a replay. It returns their Positions, at which ticks must end.
+// ReadStops prepares a replay: it reads from the catalog's topic where views had stopped before they were replaced. It returns those
+// Positions, at which the replay must end its ticks.
 func (o *Env) ReadStops() (ends []log.Position, _ error) {
 	if o.Replicated {
 		return nil, nil

@@ -16,8 +16,8 @@ import (
 // errRowsLost stops a view whose stored rows are gone and cannot be computed again.
 var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of its rows, which cannot be computed again: restore a backup, or create the view again")
 
-// fillStream fills the circuit of an append-only view that has no state, and appends the computed rows that the view lacks. If the view
-// has rows that its query does not give, all its rows are replaced.
+// fillStream computes the state of an append-only view whose circuit is empty, and appends those computed rows that are not stored yet.
+// If the view has stored rows that its query does not produce, fillStream replaces all its rows.
 func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	result := viewstore.NewSequence(&k.o.Options, v.rel, v.temporarySpace())
@@ -39,9 +39,11 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	if !replace {
 		return result.EmitPieces(func(piece delta.Delta, last bool) error { return k.emit(ctx, piece, last, t, b) })
 	}
-	// The views that read this view are computed again when they reach the step's end.
+	// Replacing all rows emits no retractions. The views that read this view are told instead to compute themselves again.
 	t.noteFilled(v, true)
-	isLost := v.definedAt != t.To || t.hasRows(v) // A publication could not tell the new events from those that it has sent.
+	// Unless the replacement is only due to a definition in a step without input, the view's earlier changes become unreadable. A publication
+	// could not tell the new events from those that it has already sent.
+	isLost := v.definedAt != t.To || t.hasRows(v)
 	if err := k.rows.Restart(ctx, b, isLost); err != nil {
 		return err
 	}
@@ -53,11 +55,12 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 }
 
 // computeStream computes an append-only view into result, and reports whether the result must replace the stored rows. If the stored rows
-// must be kept, it resumes from the watermarks that are stored with them (the view's progress), or continues after those rows. Otherwise it
+// must be kept, it resumes from the watermarks that are stored with them, or, if there are none, continues after those rows. Otherwise it
 // computes all rows, and matches them against the stored rows so that only new rows are appended.
 func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) (replace bool, err error) {
 	v := k.v
-	h, err := from.HeadOf(v.rel.ID) // The view numbers its rows in order, and has those in [h.First, h.Next).
+	// The view numbers its rows in order, and has the rows with the numbers in [h.First, h.Next).
+	h, err := from.HeadOf(v.rel.ID)
 	if err != nil {
 		return false, err
 	}
@@ -69,7 +72,8 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	if v.fillReason != created {
 		keepsStored = hasIrreplaceableRows || lacksInput && k.preservesHistory(v)
 	}
-	if v.rel.KeepsRows && v.rel.Spread != nil { // The rows may be in other shards.
+	// A sharded view may have kept rows of an earlier query in other shards, even if this shard has none.
+	if v.rel.KeepsRows && v.rel.Spread != nil {
 		keepsStored = true
 	}
 	progress, err := k.findProgress(ctx, t, from)
@@ -87,7 +91,8 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		if err := k.resume(ctx, t, from, progress, result.Add); err != nil || progress.Beyond == 0 {
 			return false, err
 		}
-		// The last progress.Beyond stored rows were emitted after the progress was recorded, and must not be appended twice.
+		// The view emitted its last progress.Beyond stored rows after its watermarks were stored. Resuming computes those rows again, so they are
+		// matched against the result in order not to be appended twice.
 		_, err := result.Match(ctx, from, h.Next-h.First-progress.Beyond)
 		return false, err
 	case progress != nil && !progress.lost && isFinalWithoutRows && v.program.IsCoveredBy(progress.Progress.Progress):
@@ -104,13 +109,15 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	}
 	others, err := result.Match(ctx, from, 0)
 	if v.fillReason == stateLost {
-		return others && !lacksInput, err // the rows of expired input stay
+		// Stored rows that were not computed again are kept if input has expired, because they may have come from that input.
+		return others && !lacksInput, err
 	}
-	return others || result.IsInterleaved(), err // new rows among the stored rows must keep their place
+	// If a new row belongs between stored rows, appending it would break the order, so all rows are replaced then too.
+	return others || result.IsInterleaved(), err
 }
 
-// continueStream computes the state of an append-only view that keeps its stored rows and has no stored watermarks, as earlier releases
-// did. Only windows after the stored ones are new.
+// continueStream computes the state of an append-only view that must keep its stored rows, but has no stored watermarks, as is the case
+// for views from earlier releases. Only the windows after the stored windows are added to result.
 func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) error {
 	v := k.v
 	if err := v.beginContinuing(t, from); err != nil {
@@ -125,7 +132,8 @@ func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Read
 			return err
 		}
 		if of, ok := from.ColumnsOf(v.rel.ID); ok {
-			newest := make(row.Row, len(v.rel.Columns)) // stands for the rows that have expired
+			// The view's expired rows cannot be read any more. One row with their greatest timestamps stands in for them.
+			newest := make(row.Row, len(v.rel.Columns))
 			for column, instant := range of.History.Newest {
 				newest[column] = row.NewTimestamp(instant)
 			}

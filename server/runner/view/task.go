@@ -13,10 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// This file has the course of one step. Take calls advance, which skips a step that brings the view nothing. Otherwise apply does the work
-// in one batch of the heap of views: it applies a new definition, steps a running circuit or computes an empty one, and stores the rows,
-// the faults (rows on which the query fails) and the watermarks. Take then makes the rows readable, and reports the result. In a replay the
-// heap may already contain the step, and there is then no batch.
+// This file runs one step of a view. Take calls advance, which skips a step that does not affect the view. Otherwise apply does the work:
+// it applies a new definition, steps a running circuit or computes an empty one, and stores the rows, the faults (rows on which the query
+// fails) and the watermarks. All writes go into one batch of the heap, the key-value store that has the views' rows. Take then makes the
+// rows readable, and reports the result. In a replay the heap may already contain the step's writes, and the batch is then nil.
 
 // Task maintains one materialized view, or runs one backfill. It has one owner at a time: the worker that takes its step, or whoever has
 // claimed it from the scheduler between two steps. Only the owner may call a method, unless the method says otherwise.
@@ -29,35 +29,36 @@ type Task struct {
 	// v is nil before the step that defines the view, and after the step that drops it. rows is the view's stored rows.
 	v    *view
 	rows viewstore.Rows
-	// dropped are the rows of the task's earlier views, until their removal is published.
+	// dropped has the stored rows of the views that the task has dropped or replaced under a new id, until publishRows completes their
+	// removal.
 	dropped []viewstore.Rows
 	// from and catalog are the start Position and the catalog of the last step that has begun.
 	from    log.Position
 	catalog *catalog.Snapshot
-	// changedAt is the Position of the view's last change. gapInterval is the open interval in which the heap marks the view's rows as out of date,
-	// or nil: see noteGap.
+	// changedAt is the Position of the view's last change. gapInterval is set while the view's stored rows are marked as out of date, and
+	// says since when and why: see noteGap.
 	changedAt   log.Position
 	gapInterval *heap.Unknown
 	// splitBatch has the changes that remove other shards' rows after a shard was split, until the first step commits them. It is nil otherwise.
 	splitBatch *viewstore.Batch
 	retry      retry
-	// saved has the view's watermarks from the checkpoint, from which rebuild computes a state whose file is lost. It is set only between
-	// Restore and the first step.
+	// saved has the view's watermarks from the checkpoint. If the view's state file is lost, rebuild uses them to compute the state. The
+	// field is set only between Restore and the first step.
 	saved savedProgress
 	// hasUnreportedStop says that the view has stopped since its last step.
 	hasUnreportedStop bool
-	// interruption is set if the view has stopped while the runner was stopping, which ends every wait for disk space. No step and no
-	// checkpoint may record that as the view's failure, because its last checkpoint may have the only copy of its state.
+	// interruption is set if the view has stopped during a shutdown of the server, which aborts every wait for disk space. No step and no
+	// checkpoint may record that as a failure of the view, because its last checkpoint may have the only copy of its state.
 	interruption error
 
-	// Any goroutine may load these.
+	// Any goroutine may read the following fields, whose values are atomic.
 	newest atomic.Pointer[Outcome]
 	Memory memoryUse
 	status status
 }
 
-// Take runs a step: it advances the circuit and the stored rows, and sets t.Result. A failure of the view alone stops the view and is no
-// error here. An error, such as a failed write, concerns all views.
+// Take runs a step: it advances the circuit and the stored rows, and sets t.Result. A failure that concerns only this view stops the
+// view, and Take then returns nil. A returned error, such as a failed write, concerns all views.
 func (k *Task) Take(ctx context.Context, t *Step) error {
 	t.task = k
 	if k.Fill != nil {
@@ -95,8 +96,8 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if err := k.reportResult(t); err != nil {
 		return err
 	}
-	// Publish the status of a new definition or state now. A reader of the status may be unable to get at a busy task for a long time, and
-	// would otherwise find the old one.
+	// After a new definition or a change of phase, the status is published at once. A request for the status may be unable to refresh it for
+	// a long time while the task is busy, and would otherwise show the old status.
 	if t.Definition != nil || k.hasNewState() {
 		k.Describe()
 	}
@@ -139,8 +140,9 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 	return b.Commit()
 }
 
-// trySkip reports whether the step has nothing for the view, so that it needs no write. In that case it also moves a running circuit to the
-// step's end. writes says that the heap does not contain the step yet.
+// trySkip reports whether the step t does not affect the view, so that nothing needs to be written. In that case it also moves a running
+// circuit to the step's end Position. The parameter writes is false if the step must not write anyway, as when it is replayed and already
+// stored.
 func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	v := k.v
 	if t.Definition != nil || k.splitBatch != nil || t.expires(v) {
@@ -153,7 +155,9 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 		return false, nil
 	}
 	if v.stopCause != nil {
-		return writes || k.o.WithoutViews, nil // in a replay the views that read it may need its stored changes
+		// A stopped view skips the step, unless the step is replayed and already stored. The views that read this view may then need its stored
+		// changes.
+		return writes || k.o.WithoutViews, nil
 	}
 	if v.isEmpty() || v.isRecomputed() {
 		return false, nil
@@ -169,14 +173,15 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	return v.skip(&m, t.To), nil
 }
 
-// apply does the work of advance inside the batch b. b is nil when the heap is not to be written: it already contains the step, or the
-// server runs without views.
+// apply does the work of a step that is not skipped, and collects its writes in the batch b. b is nil if nothing is to be written,
+// because the step is replayed and already stored, or because the server runs with --without-views.
 func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if t.Definition != nil {
 		if err := k.redefine(ctx, t, b); err != nil || k.v == nil {
 			return err
 		}
-		k.repeatStop(t) // The new definition may have stopped in its first step.
+		// In the original run, the new view may have stopped in its very first step.
+		k.repeatStop(t)
 	}
 	k.adaptToInputs(t, b)
 	wasRunning := k.v.isRunning()
@@ -229,13 +234,14 @@ func (k *Task) findGap(t *Step) (gap heap.Cause) {
 	}
 	for _, in := range t.Inputs {
 		if in.Outcome != nil && slices.Contains(k.v.inputs, in.Relation) {
-			gap = max(gap, min(in.Outcome.gap, heap.Stale)) // A greater Cause is worse. An input that is Lost makes this view only Stale.
+			// A greater heap.Cause is worse. The cause is capped at Stale, because an input that is Lost leaves this view's own state intact.
+			gap = max(gap, min(in.Outcome.gap, heap.Stale))
 		}
 	}
 	return gap
 }
 
-// openGap returns the cause for which the heap marks the view's rows as out of date at present, or 0.
+// openGap returns the reason why the view's stored rows are currently marked as out of date, or 0 if they are not.
 func (k *Task) openGap() heap.Cause {
 	if k.gapInterval == nil {
 		return 0
@@ -243,11 +249,13 @@ func (k *Task) openGap() heap.Cause {
 	return k.gapInterval.Cause
 }
 
-// noteGap records in the batch the intervals in which the heap has no valid rows of the view, so that nobody reads the view as of a Position
-// inside them. Such a gap arises when the view is stopped or empty, when an input is out of date, and when a step merges several ticks.
+// noteGap records in the batch b the intervals of Positions for which the view has no valid stored rows, so that no query reads the view
+// as of such a Position. An interval arises while the view is stopped or has no state, while an input is out of date, and inside a step
+// that merges several ticks.
 func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	if k.findGap(t) == heap.Stale && k.o.Replicated && k.v.rel.Final && k.v.isRunning() {
-		k.stopView(errDiverges) // the other members have read other rows
+		// This member has closed windows over an outdated input, whereas the other members have read other rows.
+		k.stopView(errDiverges)
 	}
 	id, gap := k.v.rel.ID, k.findGap(t)
 	u := heap.Unknown{After: t.From}
@@ -273,7 +281,8 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	return nil
 }
 
-// beginBatch returns the step's batch of the heap of views. If the step gives the view a new id, the batch also covers the old one.
+// beginBatch returns the write batch for the step t. If a shard split has left an uncommitted batch, it returns that batch. If the step
+// gives the view a new id, a new batch also covers the old id.
 func (k *Task) beginBatch(t *Step) (_ *viewstore.Batch, err error) {
 	b := k.splitBatch
 	k.splitBatch = nil
@@ -289,7 +298,8 @@ func (k *Task) beginBatch(t *Step) (_ *viewstore.Batch, err error) {
 	return b, err
 }
 
-// expire applies the expirations of a step: those of a view's skipped failing rows, and of the rows of an append-only view.
+// expire applies the expirations that the step t orders for the view. They remove old records of rows on which the query has failed, and
+// old rows of an append-only view.
 func (k *Task) expire(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if err := k.expireFaults(t, b); err != nil {
 		return err
@@ -310,7 +320,8 @@ func (k *Task) expire(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	return nil
 }
 
-// publishRows makes the committed rows readable, once a replay has reached the Positions of all stores.
+// publishRows makes the view's committed rows readable by queries. During a replay it does nothing until the step has reached the
+// Positions of all stores.
 func (k *Task) publishRows(ctx context.Context, t *Step) error {
 	if t.To.Less(k.o.StoresAlignedAt) || k.o.WithoutViews {
 		return nil

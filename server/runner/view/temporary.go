@@ -22,7 +22,8 @@ func (v *view) temporarySpace() *spill.Space {
 	return v.o.Spill.With(spill.Terms{Retry: v.retryUntilDropped})
 }
 
-// retryUntilDropped repeats a write while the disk is full. The view's own files may be what fills it, so a DROP ends the wait.
+// retryUntilDropped calls write, and retries it for as long as the disk is full. It gives up if the view is being dropped, because the
+// view's own files may be what fills the disk.
 func (v *view) retryUntilDropped(write func() error) error {
 	return v.o.RetryOnShortage(func() error {
 		err := write()
@@ -47,7 +48,7 @@ func (v *view) spillTerms() exec.Spill {
 // measureInputs estimates the size of the view's inputs.
 func (v *view) measureInputs() (size limit.Bytes) {
 	columns, err := v.o.Columnar.DerivedSnapshot()
-	if err != nil { // The server is stopping.
+	if err != nil { // This fails only when the server is stopping.
 		return 0
 	}
 	defer func() { _ = columns.Close() }()

@@ -2,5 +2,6 @@
 
 package view
 
-// findThreadClock reports that a thread's CPU clock cannot be read from outside here. A step's time is then counted when it ends.
+// findThreadClock returns false, because on this platform one thread cannot read the CPU clock of another. The CPU time of a step is then
+// counted only when the step ends.
 func findThreadClock() (id int32, ok bool) { return 0, false }

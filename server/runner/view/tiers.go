@@ -16,12 +16,17 @@ import (
 var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired or were read by lookup, "+
 	"and its rows are neither groups nor events that can be continued: restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
-// A tier is a view that downsamples its input into time buckets, and a coarser tier keeps the results of buckets that have expired from the
-// finer tier which it reads. Ordinary changes do not carry that history. This file therefore links the programs of such views, and decides
-// whether the coarser tier must be computed again after the finer tier was.
+// A tier is a view that downsamples its input into time buckets. A coarser tier, such as daily totals, reads a finer tier, such as hourly
+// totals, and keeps the results of buckets that have expired from the finer tier. The finer tier's ordinary changes do not carry that
+// history, so this file does two things:
+//
+//   - It links the program of a coarser tier to the programs of its finer tiers (linkFinerTiers).
+//   - When a view has been computed from all its input rows, noteFilled describes that in a fillReport. Each view that reads it then
+//     decides in resetAfterInputFill whether it must be computed again too. The same report tells that an append-only view has replaced
+//     all its rows.
 
-// linkFinerTiers gives a view's program the programs of the inputs whose expired rows the view keeps. An input that has stopped is linked
-// as nil.
+// linkFinerTiers links the view's program to the programs of the downsampling views that it reads, if the view keeps the results of their
+// expired time buckets. An input that has stopped is linked as nil.
 func (k *Task) linkFinerTiers(t *Step, v *view) {
 	for _, id := range v.inputs {
 		if v.stopCause != nil || !v.program.Keeps(id) {
@@ -35,28 +40,34 @@ func (k *Task) linkFinerTiers(t *Step, v *view) {
 	}
 }
 
-// prepareFill readies a view for being computed from its inputs at a version.
+// prepareFill prepares the view's empty circuit for being computed from the given snapshot. It gives the circuit the watermarks of its
+// inputs, and the expired rows that its downsampling inputs still have in their state.
 func (t *Step) prepareFill(ctx context.Context, v *view, at *version.Version) error {
 	t.task.linkFinerTiers(t, v)
 	v.program.StartAt(t.Frame.Moment.Streams, func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
 	return v.program.TakeHidden(ctx)
 }
 
-// fillReport describes how a view was computed from its inputs. It is for the views that read it, where the change of its stored rows is not
-// enough to update them.
+// fillReport describes how a view was computed from all its input rows. It is sent to the views that read that view, in the cases in
+// which the resulting change of the stored rows is not enough to update them.
 type fillReport struct {
+	// at is the end of the step that computed the view.
 	at log.Position
 	// restarted says that all rows of an append-only view were replaced.
 	restarted bool
-	// These are copies of the view's fields with the same names.
-	fillReason                   fillReason
+	// fillReason is the reason why the view's circuit was empty.
+	fillReason fillReason
+	// keptStoredRows is set if the view kept stored rows that it could not compute again. mayLackInput is set if those rows may lack the
+	// effect of some input, as after the view was stopped.
 	keptStoredRows, mayLackInput bool
-	sharedFillAt, definedAt      log.Position
+	// sharedFillAt is the Position at which a changed definition makes all members of a cluster compute the view. definedAt is the Position
+	// at which a new definition emptied the circuit. Each is zero if no definition caused the computation.
+	sharedFillAt, definedAt log.Position
 }
 
-// noteFilled tells the views that read v that the step has computed v from its inputs, unless the resulting change is all that they need.
-// For a tier (a downsampling view) it is not enough: the change does not show what happened to expired buckets, and partial states that
-// should only grow may have shrunk.
+// noteFilled tells the views that read v that the step has computed v from all its input rows, if the resulting change is not enough to
+// update them. That is so if all rows of an append-only view were replaced (restarted). It can also be so for a downsampling view: its
+// change does not show what happened to expired time buckets, and partial aggregates that should only grow may have shrunk.
 func (t *Step) noteFilled(v *view, restarted bool) {
 	f := &fillReport{at: t.To, restarted: restarted, fillReason: v.fillReason, keptStoredRows: v.keptStoredRows, mayLackInput: v.mayLackInput, sharedFillAt: v.sharedFillAt, definedAt: v.definedAt}
 	mayChangeExpiredBuckets := v.rel.Expires() && !v.keptStoredRows
@@ -71,7 +82,8 @@ func (f *fillReport) isRedefined() bool {
 	return f.fillReason == replaced || f.fillReason == replacedStopped
 }
 
-// filledAt returns how an input was computed at the end of a step, or nil.
+// filledAt returns the input view's report of being computed from all its input rows, if that happened at the end of the step t.
+// Otherwise it returns nil.
 func (in Input) filledAt(t *Step) *fillReport {
 	if in.Outcome == nil || in.Outcome.fill == nil || in.Outcome.fill.at != t.To || t.From == t.To {
 		return nil
@@ -79,11 +91,13 @@ func (in Input) filledAt(t *Step) *fillReport {
 	return in.Outcome.fill
 }
 
-// resetAfterInputFill empties the circuit, if necessary, after its input in was computed as f describes, so that the view is computed again in the
-// same step. That is always necessary after all rows of an append-only input were replaced, because a circuit over an append-only view
-// cannot take retractions.
+// resetAfterInputFill decides whether the view must be computed again because the given input view was just computed again, as f
+// describes. If so, it empties the circuit, and Task.compute builds the state later in the same step. Otherwise the circuit keeps
+// running, and processes the input's new rows as an ordinary change.
 func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 	v := k.v
+	// If all rows of an append-only input were replaced, the circuit is always emptied, because it cannot process retractions from such an
+	// input. The view then counts as replaced, at the Positions that apply to the input.
 	if f.restarted {
 		k.open(v.rel)
 		v.fillReason, v.keepsClosedWindows = replaced, true
@@ -94,13 +108,21 @@ func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 		other, ok := k.catalog.ByID(id)
 		return ok && id != in.ID && other.Expires()
 	}
+	// A view that does not keep the results of the input's expired buckets depends only on the input's visible rows, so the ordinary change
+	// is enough.
 	if !v.program.Keeps(in.ID) {
 		return
 	}
+	// Computing the view again cannot reproduce the results of expired rows. Such rows are missing if the input had to keep stored rows
+	// instead of computing them, and may be missing if another input has a retention. A view that is Continuable keeps its own stored rows in
+	// their place. Any other view would lose those results or stop with ErrStateLost, so it keeps its running circuit instead. That circuit
+	// processes the input's change in this step like any other, and learns nothing else about the input's computation.
 	wouldLoseHistory := !v.program.Continuable() && (f.keptStoredRows || slices.ContainsFunc(v.inputs, otherExpires))
 	if wouldLoseHistory {
 		return
 	}
+	// open resets the view's fields, so those that guide the computation are set afterwards. The view keeps its closed windows, and inherits
+	// from the input whether rows may be missing and whether all members of a cluster compute it in this tick.
 	k.open(v.rel)
 	v.fillReason, v.keepsClosedWindows = finerTierRefilled, true
 	v.mayLackInput, v.sharedFillAt = f.mayLackInput, f.sharedFillAt
@@ -109,7 +131,8 @@ func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 	}
 }
 
-// needsCheckpoint reports whether the view might get other rows if a later start computed it from its inputs.
+// needsCheckpoint reports whether a newly defined view must be saved in a checkpoint soon, because it might get other rows if a later
+// start computed it from its inputs.
 func (k *Task) needsCheckpoint() bool {
 	v := k.v
 	if v == nil || v.stopCause != nil {

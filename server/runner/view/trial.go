@@ -12,8 +12,9 @@ import (
 // views can be computed only after that commit (see MustComputeInStep). A trial is a dry run of such a query before the commit, which finds
 // the error while the statement can still fail.
 
-// NeedsTrial reports whether a view that will be computed in the step of its definition should first be computed as a trial, before it
-// replaces old. If the view exceeded a limit in that step, it would be too late to keep the old query. old may be nil.
+// NeedsTrial reports whether the new query should get a dry run (Try) before its definition commits. It applies to a view that cannot be
+// backfilled, and so is computed only after the commit. If the view exceeded a limit then, it would be too late to keep the old query.
+// old is the task of the view that is being replaced, or nil.
 func (b *Backfill) NeedsTrial(old *Task) bool {
 	if old == nil || b.view.program.Stateless {
 		return false
@@ -22,8 +23,8 @@ func (b *Backfill) NeedsTrial(old *Task) bool {
 	return was.Program != nil && was.Rel.Query != b.Rel.Query
 }
 
-// Try computes the view at a version in the caller's goroutine, in place of Begin. It discards the result and the failing rows, and returns
-// an error that would stop the view.
+// Try is a dry run that is called instead of Begin. It computes the view from the given snapshot, in the caller's goroutine, and discards
+// the result and the rows on which the query fails. It returns any error that would stop the view.
 func (b *Backfill) Try(ctx context.Context, at *version.Version) error {
 	v := b.view
 	v.role, v.account.Spared = verifying, true

@@ -28,12 +28,13 @@ func readClock(id int32) time.Duration {
 // runningStep lets other goroutines see the time of a step before it ends.
 type runningStep struct {
 	began time.Time
-	// earlierCPU is the CPU time of the view's earlier steps, and threadAtStart that of the step's thread when the step began.
+	// earlierCPU is the CPU time of the view's earlier steps. threadAtStart is what the CPU clock of the step's thread showed when the step
+	// began.
 	earlierCPU, threadAtStart time.Duration
-	// threadClock is the ID of that thread's CPU clock, if hasThreadClock is set.
+	// threadClock is the ID of the CPU clock of the step's thread. It is valid only if hasThreadClock is set.
 	threadClock    int32
 	hasThreadClock bool
-	// workersCPU counts the nanoseconds of the goroutines that have helped the step.
+	// workersCPU is the CPU time, in nanoseconds, of the other goroutines that have run parts of the step in parallel.
 	workersCPU atomic.Int64
 }
 
@@ -53,15 +54,16 @@ func (s *runningStep) spentBy(threadNow time.Duration) time.Duration {
 // readCPU returns the CPU time of all steps, including the running one. Any goroutine may call it.
 func (f *stepStats) readCPU() time.Duration {
 	if step := f.running.Load(); step != nil {
-		if cpu := step.readCPU(); f.running.Load() == step { // After the step, its thread does other work.
+		// The reading is valid only if the step is still running, because its thread does other work afterwards.
+		if cpu := step.readCPU(); f.running.Load() == step {
 			return cpu
 		}
 	}
 	return time.Duration(f.endedCPU.Load())
 }
 
-// startTiming measures the view's work until stop is called, and returns a context under which the circuit times its operators. The operating
-// system accounts CPU time by thread, so the goroutine keeps its thread meanwhile.
+// startTiming measures the view's work until stop is called, and returns a context under which the circuit times its operators. The
+// operating system accounts CPU time by thread, so the goroutine is locked to its thread until then.
 func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func()) {
 	runtime.LockOSThread()
 	f := v.stats
@@ -70,7 +72,8 @@ func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func())
 	read := func() circuit.Usage {
 		return circuit.Usage{CPU: step.spentBy(threadTime()), Elapsed: v.o.Clock.Now().Sub(step.began)}
 	}
-	if v.role == serving { // Nobody waits for a backfill's rows.
+	// Only a view that serves queries publishes its running step, whose duration counts as lag. No query waits for a backfill's rows.
+	if v.role == serving {
 		step.threadClock, step.hasThreadClock = findThreadClock()
 		f.running.Store(step)
 	}
@@ -85,7 +88,8 @@ func (v *view) startTiming(ctx context.Context) (_ context.Context, stop func())
 	}
 }
 
-// timedWorkers returns workers that add their CPU time to a count of nanoseconds.
+// timedWorkers returns a function that runs tasks in parallel, and adds the CPU time of the goroutines that it uses to cpu, in
+// nanoseconds.
 func timedWorkers(cpu *atomic.Int64) processors.Workers {
 	return func(tasks int, do func(int) error) error {
 		if workers.Count(tasks) == 1 {

@@ -13,9 +13,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Verify computes a materialized view from its inputs at a version, in the caller's goroutine, and compares the result
-// with the stored rows. missing counts the computed rows that are not stored, and extra counts the stored rows that
-// were not computed.
+// Verify computes a materialized view from its inputs in the given snapshot, and compares the result with the stored rows. It runs in the
+// caller's goroutine. The result missing counts the computed rows that are not stored, and the result extra counts the stored rows that
+// were not computed. Verify refuses a view whose rows do not follow from the current rows of its inputs.
 func (o *Env) Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error) {
 	v := new(view).open(o, rel, at.Catalog)
 	if v.stopCause != nil {

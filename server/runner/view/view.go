@@ -17,7 +17,7 @@ import (
 
 // view is the runtime state of one materialized view. Only one goroutine uses it at a time.
 type view struct {
-	// task is nil for a view that is only verified.
+	// task is nil for a view that no task runs, as when it is computed only for a verification or a dry run.
 	task    *Task
 	o       *Env
 	rel     *catalog.Relation
@@ -25,49 +25,55 @@ type view struct {
 	program *ivm.Program
 	inputs  []delta.RelationID
 	stats   *stepStats
-	// definitions are the versions of the relations that the program was compiled with.
+	// definitions are the catalog entries of the relations that the query reads, as they were when the program was compiled.
 	definitions []*catalog.Relation
-	// compiledFrom is the definition that the program was compiled from. A rename may have given rel another text since.
+	// compiledFrom is the view's own definition as it was when the program was compiled. The query text in rel may differ, because renaming
+	// an object that the query uses rewrites that text.
 	compiledFrom *catalog.Relation
 	phase        lifePhase
 	role         role
-	// fillReason is the reason why the circuit was empty. keptStoredRows is set when filling the circuit kept stored rows
-	// instead of computing them.
+	// fillReason is the reason why the circuit had to be computed from all input rows. keptStoredRows is set if that computation kept stored
+	// rows instead of computing them again.
 	fillReason     fillReason
 	keptStoredRows bool
-	// keepsClosedWindows is set when the stored rows, if the view has emit = 'on_window_close', are closed windows that filling the circuit must
-	// keep.
+	// keepsClosedWindows matters only for a view with emit = 'on_window_close'. It is set if the stored rows are closed windows, which must
+	// be kept when the circuit is computed from its inputs.
 	keepsClosedWindows bool
-	// discardsRows is set when the stored rows come from a replaced query that preserved no history. Nothing has checked that such rows are
-	// valid for the new query, so filling the circuit does not keep them, just as a backfill does not.
+	// discardsRows is set if the stored rows come from a replaced query that kept no results of expired input. Nothing has checked that such
+	// rows are valid for the new query, so they are discarded when the new circuit is computed, just as a backfill discards them.
 	discardsRows bool
 	// definedAt is the Position of the tick in which a new definition emptied the circuit. mayLackInput is set when the stored
 	// rows that were kept may lack some input: see mayMissInput.
 	definedAt    log.Position
 	mayLackInput bool
-	// sharedFillAt is the Position of the tick in which a new definition, of this view or of an input, has the view computed from its inputs. All
-	// members of a cluster compute it in that tick, whereas a lost state is computed again by one member alone.
+	// sharedFillAt is the Position of the tick in which the view is computed from its inputs because its definition, or that of an input, has
+	// changed. All members of a cluster compute the view in that tick. In contrast, a member that has lost the state computes it alone.
 	sharedFillAt log.Position
-	// computedAt is the Position of the tick in which the view was last computed since the start.
+	// computedAt is the Position at which the view was last computed from its inputs, or zero if that has not happened since the server
+	// started.
 	computedAt log.Position
 	// keepsHistory caches preservesHistory: the view has rows that may not be computable from its inputs again.
 	keepsHistory bool
 	// hasOrderedReader is set when a temporal join or a view with emit = 'on_window_close' reads the view, directly or not.
 	hasOrderedReader bool
-	// pending is the circuit's result minus the stored rows. It is nil when the two agree, as they do between ticks.
+	// pending buffers output that has not been written yet, and can spill to disk. It has either the output of a large step, or a newly
+	// computed result minus the stored rows. It is nil when the stored rows agree with the circuit, as they do between the steps of a
+	// committed view.
 	pending *viewstore.Difference
 	// stopCause is the reason why the view has stopped, and nil in all other phases.
-	stopCause        error
-	isRetryScheduled bool // another attempt to compute the stopped view is scheduled: see retryLater
-	// faults holds the changes to the view's faults (rows on which its query fails) that are not in the heap yet. When failsOnFault is set, the
-	// first fault makes the circuit fail instead.
+	stopCause error
+	// isRetryScheduled is set if another attempt to compute the stopped view is scheduled: see retryLater.
+	isRetryScheduled bool
+	// faults buffers the changes to the view's faults (rows on which its query fails) until the step stores them. When failsOnFault is set,
+	// the first such row makes the circuit fail instead.
 	faults       pendingFaults
 	failsOnFault bool
 	// hadFaults is set when the view that this view replaces had rows on which its query failed, and did not skip them.
 	hadFaults bool
 	// savedTimes is the encoding of the watermarks (ivm.Progress.Times) that was last stored with the view's rows.
 	savedTimes []byte
-	// reading is what the query of a view without an incremental form reads while its circuit runs.
+	// reading gives access to all rows of the inputs. It is set while the circuit is computed from those rows, and during each step of a view
+	// without an incremental form.
 	reading *viewstore.Reading
 
 	// recentWorkMemory estimates the working memory of recent steps.
@@ -76,23 +82,23 @@ type view struct {
 	gaveUpOnMemory bool
 	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
 	lacksExpired bool
-	// mustNotWait is set while the scheduler calls NeedsTick with its mutex held. A read of suspended state then fails with errSuspended
-	// instead of waiting for the disk.
+	// mustNotWait is set during Task.NeedsTick, which the scheduler calls with its mutex held. A read of evicted state whose store is closed
+	// then fails with errSuspended instead of waiting for the disk.
 	mustNotWait bool
 	// account tracks the memory of the circuit's state and of the running step. loadedSize is the size of the state when it
 	// was loaded from a checkpoint.
 	account    limit.Account
 	loadedSize limit.Bytes
-	// watchedStep is the running step, or else the last one.
+	// watchedStep is the watchdog's handle on the running step, or else on the last step. The watchdog can cancel a step that is too slow.
 	watchedStep *watchdog.Step
 	// store has the state that the circuit has evicted. It is nil until the circuit first needs the disk.
 	store *lsm.Map
 	// stateVersion grows whenever the circuit's state may have changed, so that a checkpoint can reuse the file of an unchanged view.
 	stateVersion int64
-	// savedReclaims is the value of store.Reclaims at the last checkpoint. If it has changed, the store has freed disk space, and Save must
-	// not reuse the old files.
+	// savedReclaims is the value that store.Reclaims had at the last checkpoint. If the value has changed since, the store has freed disk
+	// space, and Save must not reuse the last checkpoint's files, which would keep that space taken.
 	savedReclaims int64
-	// state is the last result of describeState.
+	// state describes the view to queries. It is the last result of describeState, which reuses it while nothing changes.
 	state *version.State
 	// classifiedCatalog is the last catalog that classify has seen, and checkedProgram is the last program that checkInputs has accepted.
 	classifiedCatalog *catalog.Snapshot
@@ -101,9 +107,9 @@ type view struct {
 	stepState
 }
 
-// stepState has the arguments of a view's next step, and the result of its last.
+// stepState has an argument for the next call of the view's circuit (appends), and the results of the last call (the other fields).
 type stepState struct {
-	// appends counts the appends that have brought rows of streams. The bound on the size of a change holds for each append.
+	// appends is the number of appends to streams that the step merges. The limit on the size of the step's output is multiplied by it.
 	appends int
 
 	out     delta.Delta
@@ -118,7 +124,7 @@ func (v *view) hasSameRowsAs(rel *catalog.Relation) bool {
 	return v.rel.ID == rel.ID && v.rel.SameRows(rel)
 }
 
-// needsStepTo reports whether the view is running and its circuit has yet to apply the tick that ends at the Position to.
+// needsStepTo reports whether the view is running and its circuit has yet to reach the given Position.
 func (v *view) needsStepTo(to log.Position) bool {
 	return v.isRunning() && v.program.Circuit.Position().Less(to)
 }
@@ -126,13 +132,14 @@ func (v *view) needsStepTo(to log.Position) bool {
 // isRecomputed reports whether the view has no incremental form, so that each step runs its whole query.
 func (v *view) isRecomputed() bool { return v.program.Class == ivm.Recompute }
 
-// skip advances the view over a tick that has no rows for it, without a step. It reports false if the tick needs a step
-// nevertheless.
+// skip moves the circuit to the given Position without running it, for a tick that has no rows for the view. It returns false if the
+// circuit must run nevertheless, as when the tick's time changes the result.
 func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	if !v.program.Skip(m, to) {
 		return false
 	}
-	v.recentWorkMemory /= 2 // as updateAccount does
+	// The estimate of working memory decays in a skipped step, as it does in updateAccount after any other step.
+	v.recentWorkMemory /= 2
 	if v.program.Clocked() {
 		v.stateVersion++
 	}
@@ -144,8 +151,8 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 	v.account.ResetPeak()
 	v.stepErr = v.runGuarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.role == backfilling
-		// Shared marks a step that all members of a cluster take. The steps of a backfill and the step of the view's definition do not
-		// qualify, because a member that has run no backfill does not take them.
+		// m.Shared marks a step that all members of a cluster take. It is cleared for the steps of a backfill and for the step that applies the
+		// view's definition, because a member that has run no backfill does not take those steps.
 		m.Shared = m.Shared && !m.Ahead && v.sharedFillAt != to
 		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.sharedFillAt != to
 		v.program.At(m, v.rel.Timing)
