@@ -25,27 +25,28 @@ import (
 // which each step of a view commits atomically, and the column store. The rows are numbered in order by ordinals, and the view's head is
 // the range of ordinals that it has.
 
-// appendedRows are the Rows of an append-only view. A step writes them to a journal in the heap of views, in the batch that also has the
-// view's faults and Position. After the commit they are copied to the column store, where all statements read them, and the next
-// checkpoint removes them from the journal. The column store flushes the heap first, so the Position of the heap alone decides which rows
-// survive a crash, as it does for all other views.
+// appendedRows implements Rows for an append-only view. A step first writes its rows to a journal in the heap, the key-value store of the
+// views, in the same batch as the view's Position and its records of failing rows. After the commit the rows are copied to the column
+// store, where all statements read them, and the next checkpoint removes them from the journal. The column store flushes the heap before
+// it flushes itself, so the heap's Position alone decides which rows survive a crash, as it does for all other views.
 type appendedRows struct {
-	// indexedRows keeps a copy of the rows in the heap while the view has indexes, because their entries refer to rows in the heap.
+	// indexedRows keeps a second copy of the rows in the key-value store while the view has indexes, because index entries can refer only to
+	// rows in that store.
 	indexedRows
-	// head is the range of ordinals (row numbers) that the view has, and includes the changes of the open batch. exists is false before the
-	// first batch, and after Drop.
+	// head has the range of row numbers (ordinals) that the view has, including the changes of the uncommitted batch. exists is false before
+	// the view's first write, and after Drop.
 	head   head
 	exists bool
 	// isIncomplete is set when the column store has lost rows that are not in the journal.
 	isIncomplete bool
 	columns      columnCopy
-	// replayedUntil is the ordinal (row number) up to which Changes has read the journal.
-	// trimmedUntil is the ordinal up to which rows have been removed from the journal. Only the cleanup functions of Checkpoint use it.
+	// replayedUntil is the row number (ordinal) up to which Changes has read the journal. trimmedUntil is the row number up to which the
+	// journal has been trimmed. Only the cleanup functions that Checkpoint returns use trimmedUntil.
 	replayedUntil, trimmedUntil int64
 }
 
-// beginChange must be called before each change of a.head, the range of rows that the view has. It creates the head if necessary, and notes that
-// the column store is behind.
+// beginChange must be called before each change of a.head, the range of row numbers that the view has. It initializes a.head for a new
+// view, and notes that the column store lacks a change at the given Position.
 func (a *appendedRows) beginChange(at log.Position) {
 	if !a.exists {
 		a.o.Columnar.Discard(a.rel.ID)
@@ -54,7 +55,8 @@ func (a *appendedRows) beginChange(at log.Position) {
 	a.columns.isBehind, a.columns.changedAt = true, at
 }
 
-// Define implements Rows. It also creates, rewrites or removes the copy of the rows in the heap, which exists while the view has indexes.
+// Define implements Rows. An append-only view has a second copy of its rows in the key-value store (the heap) while it has indexes, and
+// Define also creates, rewrites or removes that copy.
 func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error {
 	old := a.indexedRows
 	a.rel, a.schema = after, after.RowSchema()
@@ -66,7 +68,8 @@ func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *cata
 	a.columns.useJournal()
 	err := a.head.write(b, after.ID)
 	hadCopy := before != nil && before.InHeap()
-	// A row without a key is stored under its encoding, which new columns change.
+	// The copy in the key-value store must be rewritten if the view gains columns. A row without a primary key is stored under its own
+	// encoding, which changes with the columns.
 	keepsCopy := hadCopy && after.InHeap() && len(before.Columns) == len(after.Columns)
 	switch {
 	case err != nil || !hadCopy || keepsCopy:
@@ -87,7 +90,8 @@ func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *cata
 	return a.copyOldest(ctx, b, math.MaxInt64, 1)
 }
 
-// copyOldest adds the oldest n rows of an append-only view to its copy in the heap, if it has one. The weight -1 removes them.
+// copyOldest adds the oldest n rows of an append-only view to the copy that its indexes need in the key-value store, if weight is 1. If
+// weight is -1, it removes those rows from the copy. It does nothing if the view has no such copy.
 func (r *indexedRows) copyOldest(ctx context.Context, b *Batch, n, weight int64) error {
 	if !r.rel.InHeap() {
 		return nil
@@ -124,7 +128,7 @@ func (a *appendedRows) Write(ctx context.Context, b *Batch, d delta.Delta) error
 	})
 }
 
-// writeJournal appends rows to the journal, in entries of about chunkBytes, and advances the head.
+// writeJournal appends the rows of rec to the view's journal, in entries of about chunkBytes, and advances a.head.Next past them.
 func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
 	reader, chunk := newRowReader(rec, a.schema), chunks.Get().(*[]byte)
 	defer chunks.Put(chunk)
@@ -157,8 +161,9 @@ func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar
 	return true, a.head.write(b, a.rel.ID)
 }
 
-// findExpiredBefore returns the ordinal below which an expiration removes the rows of an append-only view. Which rows have reached the column
-// store depends on the ticks of a member or a replay, so the rows that only the journal has expire too.
+// findExpiredBefore returns the row number below which the expiration c removes the rows of an append-only view. It also considers the
+// rows that are only in the journal so far. Otherwise the result would depend on how far the copy to the column store has got, which
+// differs between cluster members and in a replay.
 func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (int64, error) {
 	before := a.o.Columnar.ExpiredBefore(c.Relation, c.Expire, c.Time)
 	if max(before, a.head.First) < a.columns.copiedUntil {
@@ -175,7 +180,8 @@ func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (i
 	return max(before, firstKept), err
 }
 
-// Filter preserves the Positions and the age of the rows that it keeps. The view's readers see no change, as for a stream.
+// Filter implements Rows. The kept rows keep their Positions and their arrival times. The views that read this view get no retractions,
+// just as they get none when events are removed from a stream.
 func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Record, int) bool, _ func(delta.Delta) error) error {
 	if err := a.copyOldest(ctx, b, math.MaxInt64, -1); err != nil {
 		return err
@@ -191,7 +197,7 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 	if err != nil {
 		return err
 	}
-	a.head.First = a.head.Next // The kept rows get new ordinals.
+	a.head.First = a.head.Next // The kept rows get new row numbers, after all existing ones.
 	a.head.Next += kept
 	a.columns.copiedUntil = a.head.Next
 	if err := a.head.write(b, a.rel.ID); err != nil {
@@ -202,7 +208,9 @@ func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Rec
 
 func (a *appendedRows) Restart(ctx context.Context, b *Batch, isLost bool) (err error) {
 	a.beginChange(b.Position())
-	if a.isIncomplete && a.rel.InHeap() { // Only the copy in the heap knows which rows it has.
+	// If the column store has lost rows, it cannot tell which rows to remove from the indexed copy in the key-value store. That copy is then
+	// scanned itself.
+	if a.isIncomplete && a.rel.InHeap() {
 		err = a.retract(ctx, nil, func(d delta.Delta) error { return a.write(ctx, b, d, nil) })
 	} else {
 		err = a.copyOldest(ctx, b, math.MaxInt64, -1)
@@ -237,8 +245,8 @@ func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.De
 	})
 }
 
-// Adopt flushes the rows that a backfill has put into the column store, because they are in no journal and must be durable before Define
-// writes the head.
+// Adopt implements Rows. A backfill writes its rows straight to the column store, bypassing the journal. Adopt therefore flushes that
+// store, because the rows must be durable before Define records that the view has them.
 func (a *appendedRows) Adopt(ctx context.Context, b *Batch) error {
 	if !a.exists {
 		return nil
@@ -254,7 +262,7 @@ func (a *appendedRows) Unstage() error {
 
 func (a *appendedRows) Resume() {}
 
-// Snapshot may include later rows during a replay. A Reading leaves those out.
+// Snapshot implements Rows. During a replay the snapshots may include rows from after the given Position, which a Reading leaves out.
 func (a *appendedRows) Snapshot(at log.Position, _ *version.Version) (*heap.Snapshot, *columnar.Snapshot, error) {
 	journal, err := a.o.Views.SnapshotAt(at)
 	if err != nil {
@@ -311,8 +319,8 @@ func (a *appendedRows) Restarted() log.Position { return a.head.Restarted }
 
 func (a *appendedRows) IsIncomplete() bool { return a.isIncomplete }
 
-// EachUnweighted passes a change of an append-only view to fn, with each row repeated as often as its weight says. fn must release the
-// pieces.
+// EachUnweighted passes the change d of an append-only view to fn in batches of bounded size, with each row repeated as often as its
+// weight says. fn must release each batch.
 func EachUnweighted(o *tick.Options, d delta.Delta, fn func(piece delta.Delta, last bool) error) error {
 	whole := processors.Batch{Rows: d.Rows, Weights: d.Weights}
 	return op.EachUnweighted(whole, o.PieceRows(), o.PieceBytes(), func(piece processors.Batch, last bool) error {

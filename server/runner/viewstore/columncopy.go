@@ -14,23 +14,27 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// This file copies the committed rows of an append-only view to the column store: from memory after a small step, and otherwise from the
-// view's journal in the heap of views, to which each step writes its rows first. Rows are identified by their ordinals, which count the
-// view's rows in order. The view's head, which is stored with the journal, has the range of ordinals that exist. At a start, the heads tell
-// which rows the column store still lacks.
+// This file copies the committed rows of an append-only view to the column store (Publish). Each step first writes its rows to the view's
+// journal in the heap, the key-value store of the views. The rows of a small step are also buffered in memory and copied from there, and
+// those of a large step are read back from the journal.
+//
+// Rows are identified by their ordinals, which number the view's rows in order. The view's head, which is stored with the journal, has
+// the range of ordinals that exist. At startup, findAppended compares the heads with the column store to find the rows that it still
+// lacks.
 
-// columnCopy says what the column store has of an append-only view.
+// columnCopy tracks how far the rows of an append-only view have been copied from its journal to the column store.
 type columnCopy struct {
-	// isBehind says that the column store lacks a change. copiedUntil is the ordinal up to which it has the rows.
+	// isBehind is set if the column store lacks a change of the view. copiedUntil is the row number up to which it has the rows.
 	isBehind    bool
 	copiedUntil int64
 	// changedAt is the Position of the last change that the column store lacks, or a later one.
 	changedAt delta.Position
-	// buffered are the rows after copiedUntil. If inJournal is set, those rows must be read from the journal instead.
+	// buffered has the rows that the column store lacks, and bufferedBytes is their size. If they are too large to keep in memory, inJournal
+	// is set, and they must be read from the journal instead.
 	buffered      []columnar.Extension
 	bufferedBytes int
 	inJournal     bool
-	// schema is that of the rows in the column store. It is nil until it is needed.
+	// schema caches the Arrow schema of the view's rows in the column store. It is nil until it is needed.
 	schema *arrow.Schema
 }
 
@@ -48,17 +52,21 @@ func (a *appendedRows) bufferRows(e columnar.Extension) {
 	c.buffered = append(c.buffered, e)
 }
 
-// Publish brings the column store up to the view's head, and reports whether it has changed anything.
+// Publish implements Rows. It copies the view's new rows to the column store, removes the rows that the view no longer has, and reports
+// whether there was anything to do.
 func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 	c := &a.columns
 	if !c.isBehind {
 		return false, nil
 	}
-	if !a.exists { // The view was dropped, so its copy is discarded.
+	// The view was dropped, so its rows are discarded from the column store.
+	if !a.exists {
 		return true, a.Unstage()
 	}
 	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, c.changedAt, a.head.Restarted, a.head.Lost) }
-	trim() // Trim first, or new rows could join the removed rows in one range of rows that expire together.
+	// Removed rows are trimmed before new rows are added. Otherwise the column store could put both into one range of rows that expire
+	// together.
+	trim()
 	for _, e := range c.buffered {
 		if err := a.extend(ctx, e); err != nil {
 			return false, err
@@ -69,7 +77,8 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 			return false, err
 		}
 	}
-	trim() // The first call did nothing if the column store had no rows of the view yet.
+	// The trim is repeated, because the first call did nothing if the column store had no rows of the view yet.
+	trim()
 	*c = columnCopy{copiedUntil: a.head.Next, schema: c.schema}
 	return true, nil
 }
@@ -77,7 +86,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 func (a *appendedRows) copyJournal(ctx context.Context) error {
 	b := row.NewBuilder(nil, a.schema)
 	defer b.Release()
-	// Statements may read new columns before any row has them.
+	// An empty batch gives the column store the view's current schema, because statements may read a new column before any row has it.
 	if err := a.extend(ctx, columnar.Extension{Rows: a.asColumns(b.NewRecord())}); err != nil {
 		return err
 	}
@@ -105,7 +114,8 @@ func (a *appendedRows) asColumns(rec arrow.Record) arrow.Record {
 	}
 	schema := a.columns.schema
 	for i, f := range schema.Fields() {
-		if !arrow.TypeEqual(f.Type, rec.Column(i).DataType()) { // the fields inside a list differ
+		// The Arrow types can differ in the fields inside a list. The rows are then rebuilt with the view's own types.
+		if !arrow.TypeEqual(f.Type, rec.Column(i).DataType()) {
 			b := row.NewBuilder(nil, a.schema)
 			defer b.Release()
 			for k := range int(rec.NumRows()) {
@@ -127,11 +137,12 @@ func columnSchema(rel *catalog.Relation) *row.Schema {
 	return schema
 }
 
-// findAppended loads the range of rows (the head) of each append-only view at the start, and removes the rows of backfills that never
-// became a view.
+// findAppended runs at startup. It loads the range of row numbers (the head) of each append-only view, and finds out which of those rows
+// the column store has. It also removes the rows of backfills whose definitions never committed.
 func (s *Store) findAppended() error {
 	o := s.o
-	o.Columnar.DeriveFrom(o.Views.Flush) // No crash may leave a copy ahead of its journal.
+	// The column store must flush the journals before its own rows, so that a crash never leaves it with rows that a journal has lost.
+	o.Columnar.DeriveFrom(o.Views.Flush)
 	heads, err := readHeads(o.Views)
 	if err != nil {
 		return err
@@ -145,7 +156,8 @@ func (s *Store) findAppended() error {
 	for _, id := range columns.Relations() {
 		of, _ := columns.Relation(id)
 		h, known := heads[id]
-		isCopyOfView := of.Derived != nil && known && of.Derived.Birth == h.Birth // A backfill that failed may have had the same id.
+		// The ids alone do not prove that the rows belong to this view, because a backfill that failed may have used the same id.
+		isCopyOfView := of.Derived != nil && known && of.Derived.Birth == h.Birth
 		if isCopyOfView {
 			copied[id] = of.Derived.Next
 		} else {
@@ -161,7 +173,8 @@ func (s *Store) findAppended() error {
 		if err != nil {
 			return err
 		}
-		// The journal drops rows once they are copied. If it begins after the first row that is wanted, the column store has lost rows.
+		// The journal drops rows once they have been copied. If it begins after the first row that the column store lacks, the rows in between
+		// are in neither place, so the column store has lost them.
 		isIncomplete := oldest > max(copied[id], h.First)
 		s.found.Store(id, &appendedRows{head: h, exists: true, isIncomplete: isIncomplete,
 			columns: columnCopy{isBehind: true, changedAt: o.Views.PositionOf(id), copiedUntil: copied[id], inJournal: true}})

@@ -27,8 +27,8 @@ type Difference struct {
 	space  *spill.Space
 	tally  *spill.Tally
 	entry  []byte
-	// Ordered preserves the order in which rows are added, for a view whose rows are only ever added. Each row's key is then its sequence
-	// number, which added counts.
+	// Ordered makes the Difference preserve the order in which rows are added, for a view whose rows are never retracted. Each row's key is
+	// then its sequence number, which comes from the counter added.
 	Ordered bool
 	added   uint64
 }
@@ -90,7 +90,7 @@ func (d *Difference) Compact(ctx context.Context) error {
 	})
 }
 
-// ForEach calls fn for every row, in key order. key is empty if the view has no key.
+// ForEach calls fn for every row of the difference, in key order. key is empty if the view has no key.
 func (d *Difference) ForEach(fn func(key []byte, r row.Row, weight int64) error) error {
 	return d.tally.Each(func(entry []byte, weight int64) error {
 		end := len(entry) - 4
@@ -103,8 +103,8 @@ func (d *Difference) ForEach(fn func(key []byte, r row.Row, weight int64) error)
 	})
 }
 
-// EmitPieces passes the difference to fn as a series of deltas, which fn must release. The rows of one key stay in one
-// piece, and each piece has its retractions first.
+// EmitPieces passes the difference to fn as a series of deltas of bounded size, which fn must release. The rows with one key stay in one
+// delta, and each delta has its retractions first.
 func (d *Difference) EmitPieces(fn func(piece delta.Delta, last bool) error) error {
 	b := row.NewBuilder(nil, d.schema)
 	defer b.Release()

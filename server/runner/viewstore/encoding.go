@@ -24,11 +24,12 @@ import (
 // A circuit emits a view's change as Arrow columns with weights, whereas the heap, which is a key-value store, takes encoded rows by key.
 // This file converts the change, in pieces of bounded size and on several cores.
 
-// encoder turns changes of a view into edits of the heap.
+// encoder turns the changes of a view into heap.Edit values, which are writes of encoded rows to the key-value store.
 type encoder struct {
 	rel    *catalog.Relation
 	schema *row.Schema
-	// The keys and rows of the edits point into encoded.
+	// unsorted has one edit for each input row, and edits has the result, with one edit for each key. Their keys and rows point into the
+	// buffers in encoded. order is the scratch space for sorting.
 	edits, unsorted []heap.Edit
 	encoded         [][]byte
 	order           []heap.SortKey
@@ -36,7 +37,7 @@ type encoder struct {
 	origins []int
 }
 
-// encoders are shared by all views, so that an idle view holds no buffer.
+// encoders is a pool that all views share, so that an idle view holds no buffer.
 var encoders = sync.Pool{New: func() any { return new(encoder) }}
 
 // editBytes estimates the memory for encoding one changed row, apart from its values: two heap.Edit values, two heap.SortKeys
@@ -49,7 +50,7 @@ func EncodingBytes(d delta.Delta) limit.Bytes {
 	return limit.Bytes(3*processors.Batch{Rows: d.Rows}.Bytes() + editBytes*d.Len())
 }
 
-// maxPieceEncodingBytes is the largest EncodingBytes of a change that is written in one piece.
+// maxPieceEncodingBytes returns the largest EncodingBytes of a change that is written at once. SplitIntoPieces divides a larger change.
 func maxPieceEncodingBytes(o *tick.Options) limit.Bytes { return o.Memory.Limit() / 8 }
 
 // SplitIntoPieces passes a change of a view to yield in pieces that are small enough to encode. A piece is valid only
@@ -75,8 +76,8 @@ func SplitIntoPieces(ctx context.Context, o *tick.Options, d delta.Delta, yield 
 // rowsPerRun is the number of rows that one worker encodes into one buffer.
 const rowsPerRun = 8192
 
-// encode converts a change of the view into enc.edits, with one edit for each key. The edits are sorted by key, which is
-// the order that the heap writes fastest.
+// encode converts a change of the view into enc.edits, with one edit for each key. The edits are sorted by key, because the key-value
+// store writes that order fastest.
 func (enc *encoder) encode(d delta.Delta) error {
 	runs, keyed := (d.Len()+rowsPerRun-1)/rowsPerRun, enc.rel.Keyed()
 	enc.unsorted = slices.Grow(enc.unsorted[:0], d.Len())[:d.Len()]
@@ -90,7 +91,7 @@ func (enc *encoder) encode(d delta.Delta) error {
 	}
 	enc.edits, enc.origins = slices.Grow(enc.edits[:0], d.Len()), enc.origins[:0]
 	enc.order = heap.SortByKey(enc.order, enc.unsorted)
-	var previous heap.SortKey // of the edit that was added last
+	var previous heap.SortKey // previous is the sort key of the edit that was added last.
 	for _, p := range enc.order {
 		switch e, last := &enc.unsorted[p.Index], len(enc.edits)-1; {
 		case d.Weight(p.Index) == 0:
@@ -111,8 +112,8 @@ func (enc *encoder) encode(d delta.Delta) error {
 	return nil
 }
 
-// maxBufferBytes bounds the size of a worker's buffers. It starts a new one when the next row may not fit. Growing one buffer instead would
-// keep every outgrown copy alive, because earlier edits point into it.
+// maxBufferBytes bounds the size of each buffer into which a worker encodes rows. The worker starts a new buffer when the next row may
+// not fit. Growing one buffer instead would keep every outgrown copy alive, because earlier edits point into it.
 const maxBufferBytes = 2 << 20
 
 // encodeRun encodes one slice of rowsPerRun rows of d into enc.unsorted. run is the slice's number.
@@ -123,7 +124,8 @@ func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	width := 0
 	for i, end := run*rowsPerRun, min((run+1)*rowsPerRun, d.Len()); i < end; i++ {
 		if cap(buf)-len(buf) < width {
-			wanted := cap(buf) + (end-i)*(width+width/8) // The next change of this size then needs only that buffer.
+			// The new buffer is sized for the whole slice of rows, so that it alone is enough when it is reused for a change of the same size.
+			wanted := cap(buf) + (end-i)*(width+width/8)
 			buf = make([]byte, 0, max(min(wanted, maxBufferBytes), width))
 		}
 		r, w := reader.peek(i), d.Weight(i)
@@ -145,14 +147,15 @@ func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	enc.encoded[run] = buf
 }
 
-// rowReader is a faster Peek for many rows of one record. It decides once for each column how its values are read.
+// rowReader reads many rows from one Arrow record. It is faster than calling Peek for each row, because it examines each column's type
+// only once.
 type rowReader struct {
 	columns []columnReader
 	row     row.Row
 }
 
-// columnReader reads one column. For a column without nulls, the matching field among integers, times and texts is set. Otherwise it reads
-// other.
+// columnReader reads one column of an Arrow record. For a column of integers, timestamps or text that has no nulls, the matching typed
+// field is set as a fast path. Any other column is read through the field other.
 type columnReader struct {
 	integers []int64
 	times    []arrow.Timestamp

@@ -17,10 +17,13 @@ func RemoveFaults(b *Batch, view delta.RelationID, which func(key []byte) bool) 
 	})
 }
 
-// VisitFaults calls visit, which may write the batch, for the faults of a view whose keys the filter accepts.
+// VisitFaults calls the function visit for each fault of a view (a stored record of a row on which its query fails) whose key passes the
+// given filter. That function may write to the batch b.
 func VisitFaults(b *Batch, view delta.RelationID, which func(key []byte) bool, visit func(key []byte, f version.Fault) error) error {
-	const atOnce = 4096                  // the batch must not be written while it is scanned
-	for from := []byte{}; from != nil; { // from is the key at which the next scan begins, or nil after the last fault
+	// The batch must not be written while it is scanned, so up to atOnce faults are collected, and visited after the scan is closed.
+	const atOnce = 4096
+	// from is the key at which the next scan begins, or nil after the last fault.
+	for from := []byte{}; from != nil; {
 		var found []heap.Edit
 		it := b.Scan(version.FaultsOf(view), from, nil, false)
 		from = nil

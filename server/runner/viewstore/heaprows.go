@@ -15,11 +15,13 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// heapRows are the Rows of a view whose rows can change. They are in the heap of views, and may have a mirror, which is a copy by column
-// for the analytical engine.
+// heapRows implements Rows for a view whose rows can change. The rows are in the heap of views, a key-value store, and are readable as
+// soon as a batch commits, so Publish has nothing to do. The view may also have a mirror, which is a columnar copy for DuckDB, the
+// analytical engine. Each write is applied to the mirror too.
 type heapRows struct {
 	indexedRows
-	mirrors   *mirrors
+	mirrors *mirrors
+	// isResumed is set once Resume has brought any saved mirror up to date with the stored rows.
 	isResumed bool
 }
 
@@ -81,7 +83,8 @@ func (h *heapRows) Resume() {
 
 func (h *heapRows) Publish(context.Context) (bool, error) { return false, nil }
 
-// Snapshot implements Rows. In a replay the stored rows may be ahead of at, and are then read through their undo records.
+// Snapshot implements Rows. In a replay the stored rows may be ahead of the requested Position, and are then read through their undo
+// records.
 func (h *heapRows) Snapshot(at log.Position, to *version.Version) (*heap.Snapshot, *columnar.Snapshot, error) {
 	if !at.Less(h.o.Views.PositionOf(h.rel.ID)) {
 		now, err := h.o.Views.SnapshotAt(at)
@@ -122,7 +125,8 @@ func (h *heapRows) Restarted() log.Position { return log.Position{} }
 
 func (h *heapRows) IsIncomplete() bool { return false }
 
-// addWeightedChange is Changes.AddEdit for a view without a key, whose stored rows carry weights.
+// addWeightedChange adds the change d of one stored row to c, for a view without a key. Such a view stores each distinct row once, with a
+// weight that counts its duplicates, so the change is the new weight minus the old weight.
 func addWeightedChange(c *tick.Changes, d heap.Difference) error {
 	var weights [2]int64
 	var encoded []byte

@@ -19,14 +19,17 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// indexedRows stores rows of a view in the heap of views, with their index entries. Both implementations of Rows embed it.
+// indexedRows stores the rows of a view, with their index entries, in the heap of views, which is a key-value store. Both implementations
+// of Rows embed it: heapRows for its only copy of the rows, and appendedRows for the second copy that it keeps while the view has
+// indexes.
 type indexedRows struct {
 	o      *tick.Options
 	rel    *catalog.Relation
 	schema *row.Schema
 }
 
-// write applies a change, and passes each piece with its edits to written, unless that is nil.
+// write applies the change d to the rows and their indexes, in batches of bounded size. After each batch it calls the function written,
+// unless that is nil, with the batch and the encoder that holds its edits.
 func (r *indexedRows) write(ctx context.Context, b *Batch, d delta.Delta, written func(delta.Delta, *encoder)) error {
 	w := indexWriter{b: b, rel: r.rel, indexes: slices.Collect(r.rel.IndexesWithEntries())}
 	return r.encode(ctx, d, func(piece delta.Delta, e *encoder) error {
@@ -41,7 +44,8 @@ func (r *indexedRows) write(ctx context.Context, b *Batch, d delta.Delta, writte
 	})
 }
 
-// encode passes a change to yield in pieces, each with its edits. A panic of the encoder is returned as an error.
+// encode divides the change d into batches of bounded size, and calls yield with each batch and the encoder that holds its edits. A panic
+// of the encoder is returned as an error.
 func (r *indexedRows) encode(ctx context.Context, d delta.Delta, yield func(delta.Delta, *encoder) error) error {
 	e := encoders.Get().(*encoder)
 	defer encoders.Put(e)
@@ -54,7 +58,8 @@ func (r *indexedRows) encode(ctx context.Context, d delta.Delta, yield func(delt
 	})
 }
 
-// retract passes to yield the retractions of the committed rows that keep does not accept. keep may be nil.
+// retract passes to yield a retraction for each committed row for which the function keep returns false. If keep is nil, it retracts all
+// rows.
 func (r *indexedRows) retract(ctx context.Context, keep func(arrow.Record, int) bool, yield func(delta.Delta) error) error {
 	committed := &Reading{RowsOf: func(delta.RelationID) heap.Reader { return r.o.Views }}
 	return committed.scanRows(ctx, r.rel, nil, r.o.PieceRows(), r.o.PieceBytes(), func(piece processors.Batch) error {
@@ -71,7 +76,8 @@ func (r *indexedRows) retract(ctx context.Context, keep func(arrow.Record, int) 
 	})
 }
 
-// buildIndexes adds the entries of all committed rows to the indexes that the previous definition, before, lacks.
+// buildIndexes builds, from all committed rows, each index that the view has and its previous definition lacks. before is that
+// definition, or nil.
 func (r *indexedRows) buildIndexes(ctx context.Context, b *Batch, before *catalog.Relation) error {
 	w := &indexWriter{b: b, rel: r.rel, indexes: subtractIndexes(r.rel, before)}
 	if len(w.indexes) == 0 {
@@ -85,8 +91,8 @@ func (r *indexedRows) buildIndexes(ctx context.Context, b *Batch, before *catalo
 	})
 }
 
-// dropIndexes removes the indexes that only the previous definition, before, has. It also removes the view's faults that they caused, such
-// as duplicates in a unique index.
+// dropIndexes removes each index that the view's previous definition (before) has and its current definition lacks. It also removes the
+// stored errors that those indexes caused, such as duplicates in a unique index.
 func (r *indexedRows) dropIndexes(b *Batch, before *catalog.Relation) error {
 	for _, x := range subtractIndexes(before, r.rel) {
 		if err := dropEntries(b, x); err != nil {
@@ -105,7 +111,7 @@ func dropEntries(b *Batch, x *catalog.Index) error {
 	return errors.Join(b.DropIndex(x.ID), b.DropIndex(countsOf(x.ID)))
 }
 
-// drop removes the rows, their indexes, and what the heap records about the view.
+// drop removes the view's rows and indexes, and the metadata that is stored with them, such as its watermarks and its failing rows.
 func (r *indexedRows) drop(b *Batch) error {
 	id := r.rel.ID
 	for x := range r.rel.IndexesWithEntries() {

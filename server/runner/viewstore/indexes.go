@@ -19,20 +19,21 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A view cannot refuse a row, so its indexes accept every row: each entry ends with the row's key, even in a unique index. A duplicate in a
-// unique index is a fault of the view, and so is a row on which an index expression fails. Such a fault is stored, and queries of the view
-// fail while it lasts.
+// This file maintains the index entries of a view. A view cannot refuse a row, so its indexes accept every row: each entry ends with the
+// row's key, even in a unique index. A violation is instead stored as a fault of the view, and queries of the view fail for as long as
+// the fault exists. There are two kinds: a duplicate in a unique index, and a row on which an index expression fails.
 
-// The first byte of a fault's identity says what kind of fault it is.
+// These are the kinds of index violation. The kind is the first byte of the identity from which addFault computes a violation's key.
 const (
 	failedExpression = 0
 	duplicateValue   = 1
 )
 
-// countsOf returns the id under which the heap counts the rows of each value of a unique index.
+// countsOf returns the id of the internal index that stores, for each value of a unique index, how many rows have that value.
 func countsOf(index delta.RelationID) delta.RelationID { return version.FaultsOf(index) }
 
-// subtractIndexes returns the indexes with stored entries that rel has and other lacks. Either definition may be nil.
+// subtractIndexes returns those indexes of the definition rel that have stored entries and that the definition other lacks. Either
+// definition may be nil.
 func subtractIndexes(rel, other *catalog.Relation) []*catalog.Index {
 	if rel == nil {
 		return nil
@@ -49,7 +50,8 @@ type indexWriter struct {
 	indexes []*catalog.Index
 }
 
-// edit updates all indexes for an edit that the batch already has. A view without a key stores each row under its own encoding.
+// edit updates all indexes for the change e of one row, which must already be written to the batch. If the view has no key, e.Key is the
+// encoded row itself.
 func (w *indexWriter) edit(e *heap.Edit) error {
 	switch {
 	case !w.rel.Keyed():
@@ -76,8 +78,8 @@ func (w *indexWriter) edit(e *heap.Edit) error {
 	return nil
 }
 
-// change adds a row to all indexes with the given weight, which is negative for a removal. remains is set when the view
-// still has the row afterwards.
+// change adds a row to all indexes with the given weight, which is negative for a removal. The parameter remains is true if the view
+// still has at least one copy of the row afterwards.
 func (w *indexWriter) change(key, encoded []byte, weight int64, remains bool) error {
 	r, err := rows.Decode(w.rel, encoded)
 	for i := 0; i < len(w.indexes) && err == nil; i++ {
@@ -86,7 +88,7 @@ func (w *indexWriter) change(key, encoded []byte, weight int64, remains bool) er
 	return err
 }
 
-// update replaces the row old by the row now in one index. Entries that both rows have stay untouched.
+// update changes one index for a row whose values change from old to now. Entries that are the same for both stay untouched.
 func (w *indexWriter) update(x *catalog.Index, key []byte, old, now row.Row) error {
 	if CheckExpressions(w.rel, x, old) != nil || CheckExpressions(w.rel, x, now) != nil {
 		return errors.Join(w.put(x, key, old, -1, false), w.put(x, key, now, 1, true))
@@ -98,7 +100,8 @@ func (w *indexWriter) update(x *catalog.Index, key []byte, old, now row.Row) err
 // CheckExpressions evaluates an index's predicate and expressions on a row of a view, and returns the first error.
 func CheckExpressions(rel *catalog.Relation, x *catalog.Index, r row.Row) error {
 	return errs.Guard(func() (err error) {
-		try := func(place int) { // A place is a column's number or, if it is negative, refers to rel.Exprs[-1-place].
+		// place is a column's number, which cannot fail, or is negative and refers to the expression rel.Exprs[-1-place].
+		try := func(place int) {
 			if place < 0 && err == nil {
 				_, err = plan.ProgramOf(rel).Try(-1-place, r)
 			}
@@ -114,8 +117,8 @@ func CheckExpressions(rel *catalog.Relation, x *catalog.Index, r row.Row) error 
 	})
 }
 
-// put adds a row to one index with the given weight. If an index expression fails on the row, put adds a fault with
-// that weight instead.
+// put adds a row to one index with the given weight. If an index expression fails on the row, put instead stores that error, with the
+// same weight, as a fault of the view.
 func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, weight int64, remains bool) error {
 	failure := CheckExpressions(w.rel, x, r)
 	if failure == nil {
@@ -131,7 +134,8 @@ func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, weight int64,
 	return w.addFault(x, append([]byte{failedExpression}, key...), fault, weight)
 }
 
-// write sets or removes entries of a row, and counts its value in a unique index.
+// write stores the given index entries of the row r if the parameter remains is true, and deletes them otherwise. For a unique index it
+// also adds weight to the count of rows with r's value.
 func (w *indexWriter) write(x *catalog.Index, key []byte, r row.Row, entries [][]byte, weight int64, remains bool) (err error) {
 	for i := 0; i < len(entries) && err == nil; i++ {
 		if remains {
@@ -149,8 +153,8 @@ func (w *indexWriter) write(x *catalog.Index, key []byte, r row.Row, entries [][
 	return nil
 }
 
-// count adds weight to the number of rows that have a given value in a unique index. Every such row after the first is
-// a fault.
+// count adds weight to the number of rows that have a given value in a unique index. Every such row after the first is recorded as a
+// unique violation of the view.
 func (w *indexWriter) count(x *catalog.Index, r row.Row, value []byte, weight int64) error {
 	stored, _, err := w.b.GetIndex(countsOf(x.ID), value)
 	if err != nil {
@@ -162,7 +166,7 @@ func (w *indexWriter) count(x *catalog.Index, r row.Row, value []byte, weight in
 	} else {
 		err = w.b.SetIndex(countsOf(x.ID), value, binary.AppendVarint(nil, before+weight))
 	}
-	more := max(before+weight, 1) - max(before, 1) // the change in the number of duplicates
+	more := max(before+weight, 1) - max(before, 1) // more is the change in the number of duplicates.
 	if err != nil || more == 0 {
 		return err
 	}

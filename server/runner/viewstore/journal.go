@@ -15,10 +15,11 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The journal of an append-only view holds the view's newest rows in the heap of views, until the column store has made them durable. This
-// file implements its format, which docs/internals/format/heap.md specifies.
+// The journal of an append-only view holds the view's newest rows until the column store has made them durable. It is kept in the heap of
+// views, the key-value store to which each step commits. This file implements its format, which docs/internals/format/heap.md specifies.
+// Each entry is an entryHeader followed by a chunk of encoded rows. A separate record, the head, says which rows the view has.
 
-// headsIndex is the index of the heap that has the head (the range of rows) of each append-only view.
+// headsIndex is the id of the internal index that stores the head, which is the range of row numbers, of each append-only view.
 const headsIndex = version.Failures
 
 // head says which rows an append-only view has. Rows are identified by their ordinals, which count them in order: see columnar.Derived.
@@ -26,9 +27,8 @@ type head struct {
 	// First is the ordinal of the oldest row that has not been removed, and Next that of the next row.
 	First, Next int64
 	// Birth is the Position at which the view's rows were created. It distinguishes the view from an earlier view with the same id whose
-	// definition never committed.
-	// Restarted is the Position at which all rows were last replaced.
-	// Lost is the Position up to which the view's changes can no longer be read.
+	// definition never committed. Restarted is the Position at which all rows were last replaced. Lost is the Position up to which the view's
+	// changes can no longer be read.
 	Birth, Restarted, Lost log.Position
 }
 
@@ -49,7 +49,7 @@ func decodeHead(value []byte) (h head, err error) {
 	return h, err
 }
 
-// readHead returns the head of a view; it is zero if the view has none yet.
+// readHead returns the range of row numbers that an append-only view has. The result is zero if the view has stored nothing yet.
 func readHead(from heap.Reader, view delta.RelationID) (head, error) {
 	value, found, err := from.GetIndex(headsIndex, headKey(view))
 	if err != nil || !found {
@@ -67,10 +67,10 @@ func readHeads(from heap.Reader) (_ map[delta.RelationID]head, err error) {
 	return heads, errors.Join(err, it.Err(), it.Close())
 }
 
-// chunkBytes is the size at which a chunk of encoded rows ends.
+// chunkBytes is the size from which a journal entry takes no further rows.
 const chunkBytes = 256 << 10
 
-// chunks are the buffers in which entries are encoded. All views share them, so that an idle view holds none.
+// chunks is a pool of the buffers in which journal entries are encoded. All views share it, so that an idle view holds no buffer.
 var chunks = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendRow adds a row to a chunk, which is a sequence of encoded rows, each after its length in four bytes.
@@ -97,10 +97,11 @@ func eachInChunk(rel *catalog.Relation, chunk []byte, fn func(row.Row) error) (e
 	return err
 }
 
-// entryHeader precedes the chunk of rows in each entry of a view's journal. The journal is stored as an index of the heap, under the view's
-// id.
+// entryHeader precedes the encoded rows in each entry of a view's journal. The journal is stored as an internal index of the key-value
+// store, under the view's id.
 type entryHeader struct {
-	// First is the ordinal of the first row, At the end of the tick that brought the rows, and Time their arrival in Unix microseconds.
+	// First is the row number (ordinal) of the entry's first row. At is the end Position of the tick that produced the rows, and Time is
+	// their arrival time in Unix microseconds.
 	First int64
 	At    log.Position
 	Time  int64
@@ -109,10 +110,11 @@ type entryHeader struct {
 // entryKey returns the key of the journal entry whose last row has the ordinal end-1.
 func entryKey(end int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(end)) }
 
-// errStopScan ends a scan of a journal early.
+// errStopScan is returned by the callback of a scan in order to end the scan early. It indicates no failure.
 var errStopScan = errors.New("the scan has read enough")
 
-// scanJournal calls fn with each entry of a view's journal that has a row at or after an ordinal. The chunk is valid only during the call.
+// scanJournal calls fn with each entry of a view's journal, starting at the first entry that has a row whose number is at least ordinal.
+// chunk has the entry's encoded rows, and is valid only during the call. fn may return errStopScan to end the scan.
 func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func(h entryHeader, chunk []byte) error) (err error) {
 	it := from.IndexScan(view, entryKey(ordinal+1), nil, false)
 	for err == nil && it.Next() {

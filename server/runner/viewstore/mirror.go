@@ -19,32 +19,34 @@ import (
 )
 
 const (
-	// mirrorRows is the largest number of rows that a mirror writes to its store at once.
+	// mirrorRows is the largest number of rows that are written at once to a mirror, the columnar copy of a view.
 	mirrorRows = 4096
-	// A mirror that no query reads is dropped after a number of changes: unreadFactor times the view's rows, plus unreadPieces times
-	// Options.PieceRows. Beyond that, filling it again is cheaper than maintaining it.
+	// A view's columnar copy (its mirror) is dropped if no query reads it during a certain number of row changes. That number is unreadFactor
+	// times the view's rows, plus unreadPieces times Options.PieceRows. Beyond it, building the copy again is cheaper than maintaining it.
 	unreadFactor = 4
 	unreadPieces = 8
-	// A new mirror is flushed if it is larger than 1/unflushedShare of Options.PieceBytes.
+	// A newly built mirror is flushed to disk if the view is larger than 1/unflushedShare of Options.PieceBytes.
 	unflushedShare = 4
 )
 
 var errUnread = errors.New("the view changes much and no query reads its mirror")
 
-// mirror keeps a copy of a view's rows in a column store, for the analytical engine. Between steps, fill copies rows
-// from the heap in key order. During steps, apply takes the circuit's output for the keys that fill has already passed.
+// mirror keeps a copy of a view's rows in a column store, for DuckDB, the analytical engine. The copy is built while the view keeps
+// changing. Between the view's steps, the method fill copies rows in key order from the heap, the key-value store that has the view.
+// During steps, the method apply copies the circuit's output for the keys that fill has already passed.
 //
-// A row's key in the mirror is its key in the heap followed by an ordinal, which distinguishes the duplicate rows of a
-// view that has no key.
+// A row's key in the mirror is its key in the heap followed by an ordinal, which distinguishes the duplicate rows of a view that has no
+// key.
 type mirror struct {
 	o   *tick.Options
 	all *mirrors
 	rel *catalog.Relation
-	// nextKey and nextOrdinal are where fill continues, until the mirror is complete.
+	// nextKey and nextOrdinal identify the next row that the method fill copies. complete is set once it has copied all rows.
 	nextKey     []byte
 	nextOrdinal int64
 	complete    atomic.Bool
-	savedAt     log.Position // the Position with which the mirror was last marked as valid for a checkpoint
+	// savedAt is the Position with which a checkpoint last marked the mirror as valid.
+	savedAt log.Position
 	// wasRead is set by each query that reads the mirror. That renews changeBudget, the number of changes that may still be
 	// applied before the mirror is dropped as unread.
 	wasRead      atomic.Bool
@@ -55,7 +57,7 @@ type mirror struct {
 	keys, deletes [][]byte
 	keyBytes      []byte
 	rowBytes      int
-	filling       bool // the rows come from fill, so their keys are new to the store
+	filling       bool // filling is set while the rows come from the method fill, so their keys are new to the store.
 	decoded       row.Row
 }
 
@@ -65,7 +67,8 @@ func newMirror(all *mirrors, rel *catalog.Relation) *mirror {
 	return m
 }
 
-// publish adds the mirror to a version, if the mirror is complete. It fails if one of the mirror's files is damaged.
+// publish makes the mirror available to the queries that read the snapshot v, if the mirror is complete. It fails if one of the mirror's
+// files is damaged.
 func (m *mirror) publish(v *version.Version) error {
 	if !m.complete.Load() {
 		return nil
@@ -118,8 +121,8 @@ func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 	return m.write()
 }
 
-// countFilled returns how many duplicates of the row at key the method fill has copied to the mirror. The result is math.MaxInt64 if fill
-// is beyond the key, and 0 if it has not reached the key.
+// countFilled returns how many duplicates of the row with the given key the initial copy (the method fill) has put into the mirror so
+// far. The result is math.MaxInt64 if the copy is past that key, and 0 if it has not reached the key.
 func (m *mirror) countFilled(key []byte) int64 {
 	switch order := bytes.Compare(key, m.nextKey); {
 	case m.complete.Load() || order < 0:
@@ -130,7 +133,7 @@ func (m *mirror) countFilled(key []byte) int64 {
 	return 0
 }
 
-// fill copies the next rows from the heap.
+// fill copies the next batch of the view's stored rows to the mirror, and marks the mirror as complete after the last row.
 func (m *mirror) fill(from heap.Reader) error {
 	it := from.Scan(m.rel.ID, m.nextKey, nil, false)
 	m.filling = true
@@ -138,7 +141,7 @@ func (m *mirror) fill(from heap.Reader) error {
 		m.filling = false
 		_ = it.Close()
 	}()
-	room := int64(min(mirrorRows, m.o.PieceRows())) // how many rows this call may still copy
+	room := int64(min(mirrorRows, m.o.PieceRows())) // room is how many rows this call may still copy.
 	for it.Next() {
 		count, err := m.decode(it.Value())
 		if err != nil {
@@ -161,8 +164,8 @@ func (m *mirror) fill(from heap.Reader) error {
 		return err
 	}
 	m.keys, m.keyBytes = [][]byte{}, nil
-	// A large mirror is flushed first. Otherwise the snapshot from which queries read it would keep its unflushed rows in memory until the
-	// next commit, outside the store's budget.
+	// A large mirror is flushed before it is marked as complete. Otherwise the snapshot from which queries read it would keep its unflushed
+	// rows in memory until the next commit, outside the store's memory budget.
 	if m.o.Views.Stats(m.rel.ID).Bytes > int64(m.o.PieceBytes()/unflushedShare) {
 		m.all.flush()
 	}
@@ -170,7 +173,8 @@ func (m *mirror) fill(from heap.Reader) error {
 	return nil
 }
 
-// catchUp brings a mirror that was saved at the Position at up to date, from the heap's undo records.
+// catchUp updates a mirror that was saved at the given Position. It applies the view's later changes, which it derives from the undo records
+// of the stored rows.
 func (m *mirror) catchUp(at log.Position) error {
 	snap, err := m.o.Views.Snapshot()
 	if err != nil {
@@ -178,7 +182,8 @@ func (m *mirror) catchUp(at log.Position) error {
 	}
 	m.savedAt = at
 	err = m.o.Views.History(snap, m.rel.ID, at, func(p log.Position, d heap.Difference) error {
-		if p != at { // one write to the store may change a key only once
+		// The changes of each Position are written separately, because one write to the column store may change a key only once.
+		if p != at {
 			if err := m.write(); err != nil {
 				return err
 			}
@@ -196,8 +201,7 @@ func (m *mirror) catchUp(at log.Position) error {
 	return err
 }
 
-// split returns the encoded row in a value of the heap, and how many copies of the row the view has. A nil value has no
-// copies.
+// split divides a stored value of the view into the number of copies of the row and the row's encoding. A nil value has no copies.
 func (m *mirror) split(value []byte) (count int64, encoded []byte, err error) {
 	switch {
 	case value == nil:
@@ -208,7 +212,7 @@ func (m *mirror) split(value []byte) (count int64, encoded []byte, err error) {
 	return heap.SplitWeight(value)
 }
 
-// decode returns the count that split returns, and decodes the row into m.decoded for appendDecoded.
+// decode decodes a stored value of the view into m.decoded, for appendDecoded, and returns how many copies of the row the view has.
 func (m *mirror) decode(value []byte) (count int64, err error) {
 	count, encoded, err := m.split(value)
 	if err == nil && count > 0 {
@@ -219,9 +223,9 @@ func (m *mirror) decode(value []byte) (count int64, err error) {
 
 func (m *mirror) appendDecoded() { m.rows.AppendRow(m.decoded) }
 
-// setRowCount changes the number of rows with a key from before to now. appendRow must add one copy of the row, which has
-// about size bytes. If the view has a key, before is ignored: the row is replaced when now is 1, and deleted when now
-// is 0.
+// setRowCount changes how many copies of the row with the given key the mirror has. The parameter before is the old count, and now is the
+// new count. appendRow must add one copy of the row, which has about size bytes. If the view has a key, before is ignored: the row is
+// replaced when now is 1, and deleted when now is 0.
 func (m *mirror) setRowCount(key []byte, before, now int64, size int, appendRow func()) error {
 	if m.rel.Keyed() {
 		before = 1 - now

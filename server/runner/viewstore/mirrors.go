@@ -16,13 +16,17 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// mirrors holds the mirrors of all views (see mirror), which are copies by column for the analytical engine. Each is changed only by the
-// goroutine that currently owns its view's task. Their column store takes no part in a replay: its Positions are not the log's, and only
-// count its own writes. The heap has all rows, so a mirror can simply be dropped after an error.
+// mirrors holds the mirrors of all views, which are columnar copies for DuckDB, the analytical engine (see the type mirror). This file
+// creates them, adds them to the snapshots that queries read, and keeps them across restarts (mark and resume). Each mirror is changed
+// only by the goroutine that currently owns its view's task.
+//
+// The mirrors have a column store of their own, which takes no part in a replay. Its Positions are not those of the log, and only count
+// its own writes. All rows also exist in the views' key-value store (the heap), so a mirror can simply be dropped after an error.
 type mirrors struct {
 	o    *tick.Options
 	byID sync.Map
-	// writing orders the writes of the store. isReady is set once all its relations are at one Position.
+	// writing serializes the writes to the mirrors' column store. isReady is set once the first write after startup has brought all relations
+	// in that store to the same Position.
 	writing iolock.Mutex
 	isReady bool
 }
@@ -58,7 +62,7 @@ func (ms *mirrors) drop(id delta.RelationID) {
 	_ = ms.write(columnar.RelationChange{Relation: id, Drop: true}) // This fails only if the store has stopped.
 }
 
-// write applies changes to the store.
+// write applies changes to the column store that has the mirrors, under that store's next Position.
 func (ms *mirrors) write(changes ...columnar.RelationChange) error {
 	ms.writing.Lock()
 	defer ms.writing.Unlock()
@@ -82,19 +86,19 @@ func (ms *mirrors) apply(enc *encoder, d delta.Delta, b *Batch) {
 	}
 }
 
-// AddMirror adds a view's complete mirror to a version. The caller must own the view's task, and the view must be at the version's
-// Position.
+// AddMirror makes a view's columnar copy (its mirror) available to the queries that read the given snapshot, if the copy is complete. The
+// caller must own the view's task, and the view must be at the snapshot's Position.
 func (s *Store) AddMirror(id delta.RelationID, to *version.Version) {
 	if m := s.mirrors.find(id); m != nil {
 		s.mirrors.dropOnError(m, m.publish(to))
 	}
 }
 
-// MirrorFill fills the mirror of one view in turns, between which the view may change.
+// MirrorFill builds the columnar copy (the mirror) of one view over several calls of Continue, between which the view may change.
 type MirrorFill struct{ mirror *mirror }
 
-// Continue fills the mirror for about the duration turn, and reports whether more remains to do. It returns false once the mirror is
-// complete or has been dropped, and if the rows cannot have a mirror.
+// Continue copies more of the view's rows to its mirror, for about the duration turn, and reports whether rows remain. It returns false
+// once the mirror is complete or has been dropped, and if the view cannot have a mirror.
 func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 	h, ok := of.(*heapRows)
 	if !ok || !h.isResumed {
@@ -114,8 +118,8 @@ func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 	return false
 }
 
-// AddIdleMirrors adds to a new version the mirrors of the views that are already up to date in that version. A damaged mirror is skipped,
-// and is dropped when its view next runs.
+// AddIdleMirrors adds to a new snapshot of the database the columnar copies (mirrors) of those views that are already up to date in it. A
+// damaged mirror is skipped, and is dropped in its view's next step.
 func (s *Store) AddIdleMirrors(to *version.Version) {
 	for id, m := range s.mirrors.byID.Range {
 		if _, missing := to.Missing[id.(delta.RelationID)]; !missing {
@@ -124,8 +128,9 @@ func (s *Store) AddIdleMirrors(to *version.Version) {
 	}
 }
 
-// mark marks a view's complete mirror with a Position up to which the heap is about to be durable. Any later change of a mirror removes its
-// mark, so resume never keeps a mirror with rows that the heap has lost in a crash.
+// mark records that a view's complete mirror is valid at the given Position, up to which the view's stored rows are about to become
+// durable. Any later change of the mirror removes the mark, so after a crash the method resume never keeps a mirror with changes that the
+// stored rows have lost.
 func (ms *mirrors) mark(id delta.RelationID, at log.Position) {
 	if m := ms.find(id); m != nil && m.complete.Load() && m.savedAt != at {
 		m.savedAt = at
@@ -142,9 +147,11 @@ func (ms *mirrors) flush() {
 	}
 }
 
-// findSaved returns, for the given mirrors or else for all in the store, the Position at which a checkpoint has marked each as valid.
+// findSaved returns the Position at which a checkpoint has marked each of the given views' mirrors as valid, or zero for a mirror without
+// a mark. If ids is nil, it covers all mirrors in the store.
 func (ms *mirrors) findSaved(ids ...delta.RelationID) (map[delta.RelationID]log.Position, error) {
-	if err := ms.write(); err != nil { // Without changes this only brings all relations of the store to one Position.
+	// A write without changes only brings all relations of the store to the same Position.
+	if err := ms.write(); err != nil {
 		return nil, err
 	}
 	saved, err := ms.o.Mirrors.Snapshot()
@@ -163,8 +170,8 @@ func (ms *mirrors) findSaved(ids ...delta.RelationID) (map[delta.RelationID]log.
 	return marks, saved.Close()
 }
 
-// resume brings the view's saved mirror up to its stored rows, or drops it if it has no usable mark. It must run when the task has
-// reached those rows, before it first changes them.
+// resume updates a mirror from before the restart to match the view's stored rows, or drops the mirror if no checkpoint has marked it as
+// valid. It must be called when the replay has reached the Position of the stored rows, before they first change.
 func (ms *mirrors) resume(rel *catalog.Relation) {
 	marks, err := ms.findSaved(rel.ID)
 	if err != nil {

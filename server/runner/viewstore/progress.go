@@ -17,16 +17,19 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// Progress says how much of its input the stored rows of a view reflect, so that the view can resume from them without a checkpoint. It is
-// stored as an index of the heap, so it is written in the same batch as those rows and needs no undo records: see
-// docs/internals/format/heap.md.
+// Progress says how much of its input the stored rows of a view reflect, so that the view can resume from them without a checkpoint. It
+// is stored as an internal index of the key-value store that has those rows, so it is written in the same batch and needs no undo
+// records: see docs/internals/format/heap.md.
+//
+// It has two halves. ReadTimes and WriteTimes handle the Stop and the watermarks, which are overwritten. ReadEvents and AddEvents handle
+// the records of failing and late events, which accumulate.
 type Progress struct {
 	Stop
 	ivm.Progress
 }
 
-// Stop records where a view stopped. It is zero for a running view, whose Position in the heap already says which input it has
-// processed, so an idle view writes nothing.
+// Stop records where a view stopped. It is zero for a running view, because the Position of its stored rows already says which input it
+// has processed. An idle view therefore writes nothing.
 type Stop struct {
 	// At is the Position up to which the view has processed all input. Beyond counts the rows that it has emitted for later input.
 	At     log.Position
@@ -37,20 +40,20 @@ type Stop struct {
 	Interrupted, Failing, Redefined bool
 }
 
-// The first byte of an entry says what it is.
+// The first byte of a key in a view's progress index says what the entry holds.
 const (
 	latePointEntry = 'c' // the watermarks at a point where late rows arrived
 	definedEntry   = 'd' // the Stop and the watermarks from which a new definition resumed
 	failedEntry    = 'f' // an event on which the query has failed
-	gapStartEntry  = 'l' // see ReadGapStart
+	gapStartEntry  = 'l' // the Position after which the stored aggregates lack input
 	newestEntry    = 'n' // the current Stop and watermarks
 )
 
 // progressIndex returns the id of the index that has a view's Progress. No id of the catalog has these high bits.
 func progressIndex(view delta.RelationID) delta.RelationID { return view | 3<<29 }
 
-// timesKey returns the key of the Stop and the encoded watermarks (Times) from which a view resumed at a Position. The zero Position gives
-// the key of the newest.
+// timesKey returns the key under which a view's Stop and watermarks are stored. The zero Position gives the key of the current values.
+// Any other Position gives the key of the copy from which a new definition resumed at that Position.
 func timesKey(at log.Position) []byte {
 	if at.IsZero() {
 		return []byte{newestEntry}
@@ -58,7 +61,8 @@ func timesKey(at log.Position) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32([]byte{definedEntry}, at.Epoch), at.Sequence)
 }
 
-// ReadTimes returns a Progress with only its Stop and its watermarks (Times), or nil if the view has none. For at, see WriteTimes.
+// ReadTimes returns a Progress with only its Stop and its watermarks (Times), or nil if none is stored. If the given Position is zero, it
+// reads the current values. Otherwise it reads the copy that was kept for a replay of the definition at that Position.
 func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progress, error) {
 	value, found, err := from.GetIndex(progressIndex(view), timesKey(at))
 	if err != nil || !found {
@@ -73,8 +77,8 @@ func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progr
 	return p, nil
 }
 
-// ReadEvents reads the rest of p that ReadTimes leaves out: the events on which the view has failed, and the late points. A late point has the
-// watermarks at a point of the input where late rows arrived, so that a replay takes the same rows for late.
+// ReadEvents reads the parts of p that ReadTimes leaves out: the events on which the view has failed, and the late points. A late point
+// has the watermarks at a point of the input where late rows arrived, so that a replay treats the same rows as late.
 func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
 	p.LatePoints, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
 	it := from.IndexScan(progressIndex(view), nil, nil, false)
@@ -89,8 +93,9 @@ func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
 	return errors.Join(it.Err(), it.Close())
 }
 
-// WriteTimes stores the Stop and the watermarks (Times). If at is zero, they become the view's current progress. Otherwise they are kept
-// under at, the Position of a new definition, so that a replay of that definition resumes from the same progress.
+// WriteTimes stores the Stop and the watermarks (Times) of p. If the given Position is zero, they become the view's current progress.
+// Otherwise it is the Position of a new definition, and they are kept as a copy, so that a replay of that definition resumes from the
+// same progress.
 func (p *Progress) WriteTimes(b *Batch, view delta.RelationID, at log.Position) error {
 	value, err := binary.Append(nil, binary.BigEndian, &p.Stop)
 	if err != nil {
@@ -99,7 +104,8 @@ func (p *Progress) WriteTimes(b *Batch, view delta.RelationID, at log.Position) 
 	return b.SetIndex(progressIndex(view), timesKey(at), append(value, p.Times...))
 }
 
-// AddEvents adds the failing events of p, and its late points (the points at which late rows followed), to those that are stored.
+// AddEvents adds two parts of p to the view's stored progress: the events on which the query has failed, and the watermarks at the points
+// where late rows arrived.
 func (p *Progress) AddEvents(b *Batch, view delta.RelationID) error {
 	for slot, latePoint := range p.LatePoints {
 		if err := b.SetIndex(progressIndex(view), binary.BigEndian.AppendUint16([]byte{latePointEntry}, slot), latePoint); err != nil {
@@ -121,7 +127,8 @@ func (p *Progress) AddEvents(b *Batch, view delta.RelationID) error {
 
 func failedKey(id ivm.EventID) []byte { return append([]byte{failedEntry}, id[:]...) }
 
-// ResetProgress removes the newest Times and the failing events of a view. A replay may still need the other entries.
+// ResetProgress deletes a view's current Stop and watermarks, and its records of failing events. It keeps the other entries, such as the
+// watermarks from which earlier definitions resumed, because a replay may still need them.
 func ResetProgress(b *Batch, view delta.RelationID) error {
 	var stored Progress
 	if err := stored.ReadEvents(b, view); err != nil {
@@ -151,13 +158,13 @@ func WriteGapStart(b *Batch, view delta.RelationID, after log.Position) error {
 	return b.SetIndex(progressIndex(view), []byte{gapStartEntry}, after.AppendBinary(nil))
 }
 
-// DeleteGapStart removes the record of WriteGapStart. It is called when the view has its state again.
+// DeleteGapStart removes the Position that WriteGapStart has stored. It is called when the view's state has been computed again.
 func DeleteGapStart(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), []byte{gapStartEntry})
 }
 
-// CountAfter returns the number of rows that a stream or an append-only view has received after a Position, and whether it has lost some of
-// them. A view whose rows have all been replaced since counts as having lost them.
+// CountAfter returns the number of rows that a stream or an append-only view has received after the given Position. lost is true if some
+// of those rows are no longer stored, or if all rows of the view have been replaced since.
 func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after log.Position) (count int, lost bool, err error) {
 	var h head
 	if rel.AppendOnly {
@@ -178,7 +185,8 @@ func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after l
 	if err != nil || !rel.AppendOnly {
 		return count, lost, err
 	}
-	// A view's newest rows may be only in its journal. Its rows are numbered consecutively, so the first later row gives their count.
+	// A view's newest rows may be only in its journal, and not yet in the column store. The rows are numbered consecutively, so the count
+	// follows from the number of the first row after the Position.
 	err = scanJournal(r.RowsOf(rel.ID), rel.ID, h.First, func(e entryHeader, _ []byte) error {
 		if !after.Less(e.At) {
 			return nil

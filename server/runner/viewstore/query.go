@@ -61,8 +61,8 @@ func (p *pullIterator) Close() error {
 	return nil
 }
 
-// RemoveDroppedIndexes returns a plan whose scans use only indexes that are still available in the reading. This is
-// needed because a recomputed view keeps its plan when an index of an input is dropped.
+// RemoveDroppedIndexes returns a plan whose scans use only indexes that are available in the given Reading. A view without an incremental
+// form needs this, because it keeps its plan when an index of an input is dropped.
 func RemoveDroppedIndexes(node plan.Node, in *Reading) plan.Node {
 	return plan.Rewrite(node, func(n plan.Node) plan.Node {
 		s, ok := n.(*plan.Scan)

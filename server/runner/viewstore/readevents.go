@@ -25,8 +25,8 @@ import (
 // ErrPastLost says that a replay cannot read a view as it was at an earlier Position.
 var ErrPastLost = errors.New("the rows of an append-only view have been replaced since")
 
-// HeadOf returns the head, which is the range of row numbers, that an append-only view has at the reading's Position. It can leave out
-// later rows because they are all still in the journal.
+// HeadOf returns the range of row numbers (the head) that an append-only view has at the Position r.At. If the view's store is ahead of
+// that Position, HeadOf finds the later rows in the view's journal, which still has all of them, and excludes them.
 func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
 	h, err := readHead(r.RowsOf(id), id)
 	if err != nil || !r.Ahead {
@@ -45,8 +45,8 @@ func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
 	return h, err
 }
 
-// scanAppended is ScanInput for an append-only view. It yields the rows in order: first the rows in the column store, and then the rows
-// that are only in the journal so far.
+// scanAppended passes the given columns (nil means all) of an append-only view to yield, in batches of at most size rows. It yields the
+// rows in order: first those in the column store, and then those that are only in the view's journal so far.
 func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
 	h, err := r.HeadOf(rel.ID)
 	if err != nil || h.First >= h.Next {
@@ -60,7 +60,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 	}
 	schema = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
 	next := h.First
-	// yieldRange yields the rows of rec from the ordinal next up to the head's end. first is the ordinal of rec's first row.
+	// yieldRange yields those rows of rec whose numbers are in [next, h.Next), and advances next. first is the number of rec's first row.
 	yieldRange := func(rec arrow.Record, first int64) (err error) {
 		for end := min(first+rec.NumRows(), h.Next); max(next, first) < end && err == nil; {
 			from := max(next, first)
@@ -72,7 +72,8 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 		return err
 	}
 	if of, ok := r.ColumnsOf(rel.ID); ok && of.Derived.Next > next {
-		absent := func(column int) bool { return column >= of.Schema.NumFields() } // the current tick has added the column
+		// The column store lacks a column that the current tick has added to the view. Such a column is read as NULL.
+		absent := func(column int) bool { return column >= of.Schema.NumFields() }
 		first, named := of.Derived.Next-of.Rows, row.ArrowSchema(schema)
 		err := of.Read(ctx, slices.DeleteFunc(slices.Clone(columns), absent), func(rec arrow.Record) error {
 			arrays := slices.Clone(rec.Columns())
@@ -106,7 +107,8 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 	})
 }
 
-// scanEarlierEvents is ScanInput for a stream of which the column store has events from after the reading's Position.
+// scanEarlierEvents is ScanInput for a stream whose store may be ahead of r.At, as in a replay. It leaves out the events after that
+// Position.
 func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, columns []int, size int, yield func(processors.Batch) error) error {
 	of, ok := r.ColumnsOf(rel.ID)
 	if !ok {
@@ -141,9 +143,8 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 	return flush()
 }
 
-// Expiry is the ivm.Expiry of the reading. It returns the greatest time in a column among the expired rows of a stream,
-// and whether any row may have expired. Where the column store does not know that time, the result is an estimate that
-// errs on the late side.
+// Expiry implements ivm.Expiry. It returns the greatest time in the given column among the expired rows of a stream, and whether any row
+// may have expired. If the column store does not know that time, the result is an estimate that errs on the late side.
 func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, hasExpired bool) {
 	of, ok := r.ColumnsOf(stream.ID)
 	if !ok {
@@ -159,13 +160,15 @@ func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, ha
 	return max(newest, stream.Horizon(r.Now)+assumedClockSkew.Microseconds()), true
 }
 
-// mayHaveLostRows reports whether a stream or an append-only view that the column store lacks may have lost rows. A relation enters that store
-// with its first row. Earlier releases took every such relation for expired, and a replay of their definitions must do so too.
+// mayHaveLostRows reports whether rows may have expired from a stream or an append-only view that is absent from the column store. A
+// relation enters that store with its first row, so an absent relation has normally lost nothing. Earlier releases assumed the opposite,
+// and a replay of their definitions must do so too.
 func (r *Reading) mayHaveLostRows(rel *catalog.Relation) bool {
 	if rel.Kind == catalog.Stream {
 		return rel.Mapping < catalog.WatermarkSemantics
 	}
-	h, err := r.HeadOf(rel.ID) // The view's rows may be in its journal alone.
+	// The view may have had rows that never left its journal. If the first row number is above 0, some have been removed.
+	h, err := r.HeadOf(rel.ID)
 	return rel.Semantics < catalog.WatermarkSemantics || err != nil || h.First > 0
 }
 
@@ -173,8 +176,9 @@ func (r *Reading) mayHaveLostRows(rel *catalog.Relation) bool {
 // timestamps an earlier release did not record.
 const assumedClockSkew = 24 * time.Hour
 
-// HasExpiredSince reports whether the column store may have lost rows that a relation had at the reading's Position. The heaps are read
-// through their undo records, and so lose none. A stream enters the column store with its first row.
+// HasExpiredSince reports whether rows that a relation had at the Position r.At may have expired since. That can happen only to streams
+// and append-only views, because other relations are read through their undo records. A stream enters the column store with its first
+// row, so a stream that is absent from that store has lost nothing.
 func (r *Reading) HasExpiredSince(id delta.RelationID) bool {
 	if rel, ok := r.Catalog.ByID(id); !ok || !rel.OnlyAdds() || !rel.Expires() {
 		return false

@@ -24,18 +24,19 @@ import (
 // A view that is computed from its inputs must read them all as of one Position, although they are in different stores: tables and most
 // views in heaps (key-value stores), and streams and append-only views in the column store. This file hides those differences.
 
-// Reading gives access to the relations as of one Position: that of a version, or the end of a step.
+// Reading gives read access to all relations as of the Position At, whichever store they are in.
 type Reading struct {
 	At      log.Position
 	Now     time.Time
 	Catalog *catalog.Snapshot
 	Tables  heap.Reader
-	// RowsOf returns the heap that has a view. ColumnsOf returns a relation's data in the column store, and false if that store lacks it.
+	// RowsOf returns a reader of the key-value store that has a view's rows, or its journal if the view is append-only. ColumnsOf returns a
+	// relation's data in the column store, and false if that store lacks the relation.
 	RowsOf    func(delta.RelationID) heap.Reader
 	ColumnsOf func(delta.RelationID) (*columnar.Relation, bool)
 	// Undone is set when Tables is reconstructed from undo records. Its indexes cannot be used then.
 	Undone bool
-	// Ahead is set when streams and append-only views may have rows from after the Position.
+	// Ahead is set when the stores of streams and append-only views may have rows from after At, which scans must leave out.
 	Ahead bool
 	// WithoutEvents leaves out all rows of sharded streams and append-only views.
 	WithoutEvents bool
@@ -47,7 +48,8 @@ func ReadingOf(v *version.Version) *Reading {
 	return &Reading{At: v.At, Now: v.Time, Catalog: v.Catalog, Tables: v.Tables, RowsOf: rowsOf, ColumnsOf: columnsOf}
 }
 
-// ReadViews calls fn with a Reading of only the views, as the heap reader views sees them. It needs no version.
+// ReadViews calls fn with a Reading that covers only materialized views, as the parameter views and the current column store show them.
+// Unlike ReadingOf, it needs no published snapshot of the database.
 func ReadViews(o *tick.Options, views heap.Reader, fn func(*Reading) error) error {
 	snap, err := o.Columnar.DerivedSnapshot()
 	if err != nil {
@@ -57,8 +59,9 @@ func ReadViews(o *tick.Options, views heap.Reader, fn func(*Reading) error) erro
 	return fn(&Reading{RowsOf: func(delta.RelationID) heap.Reader { return views }, ColumnsOf: snap.Relation})
 }
 
-// ReadPast calls fn with a Reading of the relations as of the newest checkpoint, whose catalog, Position and time are snap, at and now. It
-// needs no version.
+// ReadPast calls fn with a Reading of the relations as they were at the newest checkpoint. snap, at and now are that checkpoint's
+// catalog, Position and time. It reconstructs the past from the current stores, and returns ErrPastLost if their undo records do not
+// reach back that far.
 func ReadPast(o *tick.Options, snap *catalog.Snapshot, at log.Position, now time.Time, fn func(*Reading) error) error {
 	if at.Less(o.Tables.UndoFloor()) || at.Less(o.Views.UndoFloor()) {
 		return ErrPastLost
@@ -89,7 +92,8 @@ func ReadPast(o *tick.Options, snap *catalog.Snapshot, at log.Position, now time
 	}
 	defer func() { _ = pastViews.Close() }()
 	rowsOf := func(id delta.RelationID) heap.Reader {
-		if rel, ok := snap.ByID(id); ok && rel.AppendOnly { // Its journal has Positions instead of undo records.
+		// An append-only view has no undo records. Its rows carry their Positions instead, by which a scan leaves out the later rows.
+		if rel, ok := snap.ByID(id); ok && rel.AppendOnly {
 			return views
 		}
 		return pastViews
@@ -186,7 +190,7 @@ func pick[T any](dst, all []T, indexes []int) []T {
 	return dst
 }
 
-// Heap returns the heap that holds a relation's rows.
+// Heap returns a reader of the key-value store that holds a relation's rows. Materialized views and tables are in separate stores.
 func (r *Reading) Heap(rel *catalog.Relation) heap.Reader {
 	if rel.Kind == catalog.MaterializedView {
 		return r.RowsOf(rel.ID)
@@ -214,7 +218,7 @@ func ScanStored(ctx context.Context, rel *catalog.Relation, from heap.Reader, fn
 	return it.Err()
 }
 
-// HasRows reports whether a view in the heap has a stored row.
+// HasRows reports whether a view that is not append-only has at least one stored row.
 func (r *Reading) HasRows(rel *catalog.Relation) (bool, error) {
 	it := r.Heap(rel).Scan(rel.ID, nil, nil, false)
 	found := it.Next()

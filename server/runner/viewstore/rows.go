@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Batch has the writes of one step of one view.
+// Batch collects the writes of one step of one view, which commit atomically.
 type Batch struct {
 	*heap.Batch
 	// At and Arrival are the Position and the time that are recorded for the new rows of an append-only view. Arrival is in Unix
@@ -26,39 +26,42 @@ type Batch struct {
 	ChangesFaults bool
 }
 
-// Rows are the stored rows of one materialized view, with their indexes. Only the goroutine that currently owns the view's task uses them.
-// No method keeps or releases a delta that it is given, and a delta that it passes to a callback is valid only during the call.
+// Rows is the interface to the stored rows of one materialized view, with their indexes. Only the goroutine that currently owns the
+// view's task uses it. No method keeps or releases a delta that it is given, and a delta that it passes to a callback is valid only
+// during the call.
 type Rows interface {
-	// Define adapts the rows to a new definition, before the batch changes them. before is nil for a new view. b is nil in a replay of a
-	// step that the heap already has.
+	// Define adapts the stored rows and indexes to a new definition, and must precede the batch's other changes to the rows. The parameter
+	// before is the previous definition, or nil for a new view. b is nil in a replay of a step whose writes are already stored.
 	Define(ctx context.Context, b *Batch, before, after *catalog.Relation) error
 	// Write applies a change. Its retractions must come first, and must be of stored rows.
 	Write(ctx context.Context, b *Batch, d delta.Delta) error
 	// Expire removes the rows that are older than an expiration allows, and reports whether there were any. The views over this view get no
 	// retractions for them.
 	Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error)
-	// Filter keeps the rows that keep accepts, or none if keep is nil. It calls removed with the retractions that the views over this view
-	// must see.
+	// Filter removes all rows except those for which the function keep returns true. If keep is nil, it removes every row. It calls the
+	// function removed with the retractions that the views over this view must see.
 	Filter(ctx context.Context, b *Batch, keep func(rec arrow.Record, i int) bool, removed func(delta.Delta) error) error
-	// Restart removes all rows. With isLost, the earlier changes become unreadable too.
+	// Restart removes all rows. If isLost is true, the view's earlier changes can no longer be read either.
 	Restart(ctx context.Context, b *Batch, isLost bool) error
-	// Drop removes the rows, indexes and faults.
+	// Drop removes the rows, their indexes, and the records of rows on which the view's query has failed.
 	Drop(b *Batch) error
 
-	// Stage is Write for a view whose definition has not committed yet, so queries do not see the rows. since is the same in all calls. Adopt
-	// then makes them the view's rows, or Unstage removes them.
+	// Stage is Write for a backfill, whose definition has not committed yet, so queries do not see the rows. since is the Position at which
+	// the backfill began, and is the same in all calls. Adopt then makes the staged rows the view's rows, or Unstage removes them.
 	Stage(ctx context.Context, since log.Position, d delta.Delta) error
 	Adopt(ctx context.Context, b *Batch) error
 	Unstage() error
 
 	// Resume is called when a replay has reached the Position of the stored rows, before they first change. Further calls do nothing.
 	Resume()
-	// Publish makes the committed batches readable, and reports whether earlier snapshots lack anything.
+	// Publish makes the committed batches readable by queries. It reports whether that has changed a store, so that earlier snapshots are out
+	// of date.
 	Publish(ctx context.Context) (bool, error)
-	// Snapshot returns snapshots that have the view at a Position. columns may be nil. The version to takes ownership of any other snapshot
-	// that they depend on.
+	// Snapshot returns snapshots of the key-value store and the column store that show the view at the given Position. columns may be nil. If
+	// they depend on a further snapshot, the given version.Version takes ownership of it and closes it later.
 	Snapshot(at log.Position, to *version.Version) (rows *heap.Snapshot, columns *columnar.Snapshot, err error)
-	// Changes passes to yield, in pieces, what the batches in (from, to] have written. A replay asks for ascending ranges.
+	// Changes passes to yield, in batches of bounded size, the changes that were written at the Positions in (from, to]. Successive calls
+	// must ask for ascending ranges, as a replay does.
 	Changes(from, to log.Position, yield func(delta.Delta) error) error
 	// Checkpoint announces that all stores are about to be durable at a Position. Once they are, cleanup is called, from any goroutine.
 	Checkpoint(at log.Position) (cleanup func() error)
@@ -74,7 +77,7 @@ type Rows interface {
 type Store struct {
 	o       *tick.Options
 	mirrors mirrors
-	// found has the append-only views that the heap had at the start, until Rows returns them.
+	// found maps the id of each append-only view that existed at startup to its *appendedRows. The method Rows removes the entry.
 	found sync.Map
 }
 
@@ -87,7 +90,8 @@ func Open(o *tick.Options) (*Store, error) {
 	return s, s.findAppended()
 }
 
-// Rows returns the rows of a view, which may be new. It is called once for each view, whose kind of storage never changes.
+// Rows returns the stored rows of a view, which may be new. The caller keeps the result for as long as the view has this id, because only
+// the first call gets what was loaded at startup. A view never changes between append-only and mutable storage.
 func (s *Store) Rows(rel *catalog.Relation) Rows {
 	inHeap := indexedRows{o: s.o, rel: rel, schema: rel.RowSchema()}
 	if !rel.AppendOnly {

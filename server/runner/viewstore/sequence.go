@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	chunkPrefixBytes = 8  // see Sequence.chunks
+	chunkPrefixBytes = 8  // the row number that precedes each chunk in Sequence.chunks
 	rowLengthBytes   = 4  // the length that precedes each row in a chunk
 	hashBytes        = 16 // the length of a result of hashRow
 )
@@ -28,14 +28,15 @@ type Sequence struct {
 	rel    *catalog.Relation
 	schema *row.Schema
 	space  *spill.Space
-	// chunks has the rows in chunks. Each chunk is prefixed with the number of the first row after it, so the chunks sort in order.
+	// chunks has the encoded rows, in chunks of about chunkBytes. Each chunk is prefixed with the number of the first row after it, so the
+	// chunks sort in order. openChunk is the chunk that is being filled, and rows counts all rows so far.
 	chunks    *spill.Tally
 	openChunk []byte
 	rows      uint64
-	// hashes is nil unless the result is compared with stored rows. It has the hash of each computed row followed by the row's number,
-	// and the bare hash of each stored row, which sorts before them.
+	// hashes is nil unless the result is compared with stored rows. For each computed row it has the row's hash followed by the row's number.
+	// For each stored row it has the hash alone, which therefore sorts just before the equal computed rows.
 	hashes *spill.Tally
-	// stored has the numbers of the rows that the view has already.
+	// stored has the numbers of those computed rows that Match has found among the view's stored rows.
 	stored roaring64.Bitmap
 }
 
@@ -44,18 +45,19 @@ func NewSequence(o *tick.Options, rel *catalog.Relation, space *spill.Space) *Se
 	return &Sequence{o: o, rel: rel, schema: rel.RowSchema(), space: space, chunks: space.NewTally(), openChunk: make([]byte, chunkPrefixBytes)}
 }
 
-// PrepareMatch must precede the first row of a sequence that Match will compare.
+// PrepareMatch makes the sequence record a hash of each row, which Match needs. It must be called before the first row is added.
 func (s *Sequence) PrepareMatch() { s.hashes = s.space.NewTally() }
 
 // IsStored reports whether Match has found all computed rows among the stored rows.
 func (s *Sequence) IsStored() bool { return s.rows == s.stored.GetCardinality() }
 
-// IsInterleaved reports whether a new row precedes a row that Match has found.
+// IsInterleaved reports whether a computed row that is not stored yet precedes one that Match has found among the stored rows. Appending
+// the new rows would then not give the computed order.
 func (s *Sequence) IsInterleaved() bool {
 	return !s.stored.IsEmpty() && s.stored.Maximum() >= s.stored.GetCardinality()
 }
 
-// Unmatch makes all rows new again.
+// Unmatch forgets the result of Match, so that EmitPieces emits all computed rows.
 func (s *Sequence) Unmatch() { s.stored.Clear() }
 
 // Close frees the sequence. Any files that it fails to remove are removed at the next start.
@@ -105,8 +107,8 @@ func (s *Sequence) endChunk() error {
 	return err
 }
 
-// Match marks the computed rows that the view has already stored, ignoring its first skip stored rows. hasExtraRows reports that the view also
-// has stored rows that were not computed.
+// Match marks those computed rows that the view has already stored, so that EmitPieces leaves them out. The parameter skip is the number
+// of oldest stored rows that it ignores. hasExtraRows is true if the view also has stored rows that were not computed.
 func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExtraRows bool, err error) {
 	var encoded, current []byte
 	err = from.EachStored(ctx, s.rel, func(r row.Row, weight int64) error {
@@ -127,7 +129,8 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExt
 			unmatched = 0
 			current = append(current[:0], entry[:hashBytes]...)
 		}
-		if len(entry) == hashBytes { // stored rows, which sort before the computed rows with the same hash
+		// An entry without a row number counts the stored rows with this hash. It sorts before the computed rows with the same hash.
+		if len(entry) == hashBytes {
 			unmatched = weight
 		} else if unmatched > 0 {
 			unmatched--
@@ -138,7 +141,8 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExt
 	return hasExtraRows || unmatched > 0, err
 }
 
-// EmitPieces passes the rows that are not stored to fn, as a series of deltas that fn must release.
+// EmitPieces passes the computed rows to fn, apart from those that Match has found among the stored rows. It passes them as a series of
+// deltas, which fn must release.
 func (s *Sequence) EmitPieces(fn func(piece delta.Delta, last bool) error) error {
 	if err := s.endChunk(); err != nil {
 		return err
