@@ -23,16 +23,16 @@ import (
 const (
 	// releaseTimeout is how long a statement waits for the goroutine that applies the ticks to clean up after its backfill.
 	releaseTimeout = time.Second
-	// replaceTimeout is how long the backfill of a replacement waits behind a step of the view that it replaces.
+	// replaceTimeout is how long a statement that replaces a view waits for a running step of that view before it goes on without a backfill.
 	replaceTimeout = 5 * time.Second
 )
 
-// Backfill computes the materialized view rel in the background, for a transaction that holds the catalog's lock and is
-// about to commit rel. snap is that transaction's catalog, and old is the view whose state may be reused. Backfill
-// returns when the view has caught up with the log. The caller must call release once the definition is published or
-// will never be. An error of the view's query on its data is returned.
+// Backfill computes the materialized view rel in the background, for a transaction that holds the catalog's lock and is about to commit
+// rel. snap is that transaction's catalog, and old is the id of a view whose state may be reused. Backfill returns when the view has
+// caught up with the log, or with the error if the view's query fails on the data. The caller must call release once the definition is
+// published or will never be.
 //
-// Without a backfill, a view is computed in the step of its definition.
+// Some views get no backfill, and are computed after the commit, in the step that applies their definition.
 func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error) {
 	var k *task
 	release = func() { r.release(k) }
@@ -41,7 +41,7 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 		return release, err
 	}
 	return release, r.Try(ctx, old, func(ctx context.Context) error {
-		// The version is acquired only to wait until the source and the view old have reached the end of the log.
+		// The snapshot is acquired only in order to wait until the ticks and the replaced view have reached the end of the log.
 		current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: []delta.RelationID{old}})
 		if err != nil {
 			return err
@@ -86,7 +86,7 @@ func (r *Views) release(k *task) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		// Errors are ignored: the next start removes any staged rows that remain.
+		// The error is ignored, because the next start removes any rows of the backfill that remain.
 		_ = r.runInSource(context.Background(), func(context.Context) error { return r.o.scheduler.abandon(k) })
 	}()
 	select {
@@ -95,11 +95,12 @@ func (r *Views) release(k *task) {
 	}
 }
 
-// startBackfill creates a task that computes a view from the newest version, and may reuse the state of the view old. It returns nil when the
-// view must be computed in the step of its definition instead.
+// startBackfill creates the task of a backfill, which computes a view from the newest snapshot of the database and may reuse the state of
+// the view old. It returns nil if the view must instead be computed in the step that applies its definition.
 func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task, error) {
 	s := c.o.scheduler
-	// current maintains the view that has this id now, and donor the view whose state may be reused. They may be one task, or nil.
+	// current is the task of the existing view with the same id, and donor is the task of the view whose state may be reused. They may be the
+	// same task, and either may be nil.
 	current, donor := s.find(fill.Rel.ID), s.find(old)
 	if fill.MustComputeInStep(c.catalog, s.Find(fill.Rel.ID), s.Find(old)) {
 		return nil, nil
@@ -116,13 +117,13 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	k := s.newTask()
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
-	// An append-only view inherits no state, because that state would yield its rows in another order than the input has.
+	// An append-only view does not reuse another view's state, because that state would yield the rows in another order than the input has.
 	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.scheduled.Awake()) {
 		inherited = donor.Task
 		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.scheduled, Held: true})
 	}
 	if current != nil && current.Task != inherited {
-		// The backfill subtracts the changes of the view that it replaces.
+		// The backfill keeps the difference between its result and the rows of the view that it replaces, so it needs that view's changes too.
 		inputs = append(inputs, schedule.Input[*task]{Relation: fill.Rel.ID, Producer: current.scheduled})
 	}
 	fill.Begin(s.ctx, k.Task, inherited, s.mu.newestVersion.Retain(), current != nil)
@@ -145,8 +146,8 @@ func (s *scheduler) findBackfill(id delta.RelationID) *task {
 	return nil
 }
 
-// takeBackfill ends the backfill of the view rel, whose definition is in the next tick, and returns its task, or nil if there is none. The
-// caller holds the mutex.
+// takeBackfill ends the backfill of the view rel, whose definition is in the next tick, so that the view's own task can take over the
+// result. It returns the backfill's task, or nil if there is none. The caller holds the mutex.
 func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 	i := slices.IndexFunc(s.mu.backfills, func(k *task) bool { return k.Fill.Rel.ID == rel.ID })
 	if i < 0 {
@@ -162,7 +163,8 @@ func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 	return k
 }
 
-// abandon stops a backfill and removes the rows that it has stored. It ignores nil, and a backfill that was already taken or abandoned.
+// abandon stops the backfill that the task k runs, and removes the rows that it has stored. It does nothing if k is nil, or if the
+// backfill has already been handed over to its view or abandoned.
 func (s *scheduler) abandon(k *task) error {
 	if k == nil || s.findBackfill(k.Fill.Rel.ID) != k {
 		return nil
@@ -183,13 +185,13 @@ func (s *scheduler) abandon(k *task) error {
 	return err
 }
 
-// FindStop returns the Position after which a view has stopped, which the record of its replacement stores. It implements
-// schemachange.Circuits.
+// FindStop returns the last Position whose input a stopped view has processed. The catalog record that replaces the view stores this
+// Position, so that a replay stops the view at the same place. FindStop implements schemachange.Circuits.
 func (r *Views) FindStop(id delta.RelationID) (log.Position, error) { return r.o.FindStop(id) }
 
-// Try calls wait, which may wait for the views, on behalf of a transaction that replaces the view old. Only that
-// transaction's commit would cancel a slow step of old, so if such a step stalls, Try cancels wait and returns nil.
-// When the server runs without views, Try does not call wait.
+// Try calls the function wait, which may block until views have advanced, on behalf of a transaction that replaces the view old. If a
+// step of that view stalls, Try cancels wait and returns nil, because only the transaction's own commit would cancel the step. With
+// --without-views, Try does not call wait.
 func (r *Views) Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error {
 	if r.o.WithoutViews {
 		return nil

@@ -7,9 +7,9 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 )
 
-// A view that is behind takes each SQL commit in a step of its own, so that its subscribers and miracledb.as_of see every state. It begins
-// to merge commits into one step when it would not catch up otherwise. This file measures that. Backfills and views without an incremental
-// form always merge.
+// A view that is behind takes each SQL commit in a step of its own, so that its subscribers and time-travel queries (miracledb.as_of) see
+// every committed state. It begins to merge commits into one step when it would not catch up otherwise. This file records where commits
+// end, and measures how fast each view catches up. Backfills and views without an incremental form always merge commits.
 const (
 	// After its first step, a view's pace is measured over trialSteps steps or over trialTime, whichever ends first. The view is too slow if,
 	// at that pace, it would not catch up within longestCatchUp.
@@ -23,10 +23,11 @@ const (
 // catchUpMeter measures how fast a task that is behind gains on the log.
 type catchUpMeter struct {
 	since time.Time
-	// backlog is how many ticks the task was behind at the time since, and steps counts its steps from then on.
+	// backlog is how many ticks the task was behind when the measurement began, at the time since. steps counts the task's steps from then
+	// on.
 	backlog schedule.Tick
 	steps   int
-	// isTooSlow makes the task merge commits. It stays set until the task is idle.
+	// isTooSlow makes the task merge several SQL commits into one step. It stays set until the task has caught up.
 	isTooSlow bool
 }
 
@@ -48,8 +49,8 @@ func (c *catchUpMeter) noteStep(now time.Time, backlog schedule.Tick) {
 	c.since, c.backlog, c.steps = now, backlog, 0
 }
 
-// addPreferredEnd records f, the end of a tick just before or just after a SQL commit. Views that are behind end a step there, so that each
-// commit gets a step of its own, unless they merge commits (see mergesCommits). The caller holds the mutex.
+// addPreferredEnd records f, the end of a tick just before or just after a SQL commit. Views that are behind end a step there, so that
+// each commit gets a step of its own. The exception is a view that merges commits (see mergesCommits). The caller holds the mutex.
 func (s *scheduler) addPreferredEnd(f *frame) {
 	if s.mu.plan.IsIdle() {
 		return
@@ -58,11 +59,13 @@ func (s *scheduler) addPreferredEnd(f *frame) {
 		s.mu.commits = slices.Delete(s.mu.commits, 0, maxCommits/2)
 	}
 	kept := *f
-	kept.version = nil // The pointer would keep the version's memory alive after it has closed.
+	// The copy does not point to the tick's snapshot, because the pointer would keep its memory alive after it has been closed.
+	kept.version = nil
 	s.mu.commits = append(s.mu.commits, &kept)
 }
 
-// findCommit returns the first tick after the given one that addPreferredEnd has recorded. It implements schedule.Options.PreferredAfter.
+// findCommit returns the first tick after the given one that ends just before or just after a SQL commit. It implements
+// schedule.Options.PreferredAfter.
 func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 	i, _ := findFrame(s.mu.commits, after+1)
 	if i == len(s.mu.commits) {
@@ -71,6 +74,7 @@ func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 	return s.mu.commits[i].number, true
 }
 
-// mergesCommits reports whether the task's steps ignore the ends of commits. It implements schedule.Options.Merges. A view without an incremental
-// form ignores them because its query needs an open version, which the frame of a commit may no longer have.
+// mergesCommits reports whether one step of the task may cover several SQL commits. It implements schedule.Options.Merges. A view without
+// an incremental form always merges, because its query needs a snapshot of the database at the step's end, and the snapshot at an earlier
+// commit may be closed already.
 func (k *task) mergesCommits() bool { return k.catchUp.isTooSlow || k.isRecomputed || k.Fill != nil }

@@ -16,18 +16,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A check compares the relations of a cluster's members. Check has the leader append a shared cut, a Position at which every member has a
-// version. Each member keeps its version at that cut, and DigestsAt summarizes the kept version so that the caller can compare the
-// summaries.
+// This file lets an operator compare the relations of a cluster's members. Check has the leader append a marker to the log, and every
+// member keeps its version (its snapshot of the database) at the marker's Position. DigestsAt then summarizes the kept version on one
+// member, so that the caller can compare the summaries of all members.
 
-// A member keeps the versions of the last maxChecks checks, each for the time checkRetention. Both are bounded because a
-// kept version prevents compaction from removing files.
+// A member keeps the snapshots of the last maxChecks consistency checks, each for the duration checkRetention. Both are bounded because
+// an open snapshot prevents compaction from removing files.
 const (
 	checkRetention = time.Minute
 	maxChecks      = 8
 )
 
-// check is the version at a cut that Check has appended, and the time until which it is kept.
+// check has the snapshot of the database at a marker that Views.Check has appended to the log, and the time until which it is kept.
 type check struct {
 	held  versionRef
 	until time.Time
@@ -44,7 +44,8 @@ type Checked struct {
 	Stopped string `json:"stopped,omitempty"`
 }
 
-// Check appends a marker to the log, and every member keeps its version at the marker's Position for DigestsAt. Errors: log.ErrNotLeader.
+// Check appends a marker to the log, and returns its Position. Every member keeps its snapshot of the database at that Position, for
+// DigestsAt. Check fails with log.ErrNotLeader on a follower.
 func (r *Views) Check(ctx context.Context) (log.Position, error) {
 	ticket, err := r.o.submitCut(ctx, r.o.term.Load(), tick.Orders{Check: true})
 	if err != nil {
@@ -53,8 +54,8 @@ func (r *Views) Check(ctx context.Context) (log.Position, error) {
 	return ticket.Position, ticket.Wait(ctx)
 }
 
-// DigestsAt waits until the Position that Check returned is applied, and summarizes all relations as of that Position. Errors: NotFound
-// after a minute or a restart.
+// DigestsAt waits until the Position that Check returned is applied, and summarizes all relations as of that Position. It fails with
+// errs.NotFound if this member no longer has the snapshot, as after checkRetention or a restart.
 func (r *Views) DigestsAt(ctx context.Context, at log.Position) (list []Checked, err error) {
 	reached, err := r.o.Versions.AcquireFor(ctx, views.Need{At: at})
 	if err != nil {
@@ -103,7 +104,8 @@ func digestRelations(ctx context.Context, v *version.Version) (list []Checked, e
 	return list, nil
 }
 
-// endChecks releases the kept versions whose time is up, and then the oldest versions until no more than most remain.
+// endChecks releases the snapshots of consistency checks whose time is up. It then releases the oldest ones until their number is no
+// greater than the parameter most.
 func (c *source) endChecks(most int) {
 	for len(c.checks) > most || len(c.checks) > 0 && time.Now().After(c.checks[0].until) {
 		release(c.checks[0].held)

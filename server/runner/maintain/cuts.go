@@ -11,47 +11,52 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
-// The members of a cluster divide the log into ticks independently, but a subscriber must be able to resume on any of them. A shared cut is
-// therefore an append at which every member ends a tick: an append to catalog.TimeTopic or to the catalog. The leader appends cuts
-// regularly. A cut in catalog.TimeTopic also carries the leader's decisions (tick.Orders), such as which rows expire, so that all members
-// act alike.
+// The members of a cluster divide the log into ticks independently, but a subscriber must be able to resume on any of them. They
+// therefore agree on shared cuts, which are appends at which every member ends a tick. Any append to catalog.TimeTopic or to the catalog
+// is a cut, and this file has the leader append cuts regularly. A cut in catalog.TimeTopic also carries the leader's decisions
+// (tick.Orders), such as which rows expire, so that all members act alike.
 const (
-	// cutEvery is the least time between two cuts that the leader appends. Each costs a record and a step of the changed views, so they come
-	// as often as awaitedCutEvery only while appends arrive and some reader waits for them.
+	// cutEvery is the usual minimum time between two shared cuts, the appends at which all members end a tick. Each cut costs a log record
+	// and a step of every changed view. The shorter awaitedCutEvery therefore applies only while appends arrive and some reader waits for
+	// cuts.
 	cutEvery        = 100 * time.Millisecond
 	awaitedCutEvery = 20 * time.Millisecond
-	// cutSpacingFactor spaces out the cuts at which a slow view must end a step: they are cutSpacingFactor times the duration of its step apart, so that
-	// the view catches up on every member. The leader exempts the view from the cuts in between (exempt.go).
+	// cutSpacingFactor lets a slow view catch up on every member. The shared cuts at which the view must end a step are cutSpacingFactor
+	// times the duration of its step apart. The leader exempts the view from the cuts in between (exempt.go).
 	cutSpacingFactor = 2
-	// maxExpiryDelay is how long rows that are due to expire wait for a cut that exempts no view. They can expire only at such a cut.
+	// maxExpiryDelay bounds how long slow views can delay the expiration of rows. Rows expire only at a shared cut at which every view ends a
+	// step, so the leader forces such a cut once the last one is this old.
 	maxExpiryDelay = time.Minute
-	// idleCutEvery is how often an idle leader appends a cut: a member computes a view that it has lost only in a tick.
+	// idleCutEvery is how often the leader appends a shared cut to an idle log. A member that has lost a view's state needs a tick in which
+	// to compute the view again.
 	idleCutEvery = 10 * time.Second
 )
 
 // term holds the handle through which this node appends to the log during one term as leader.
 type term struct{ log log.Log }
 
-// sharedCutState is what a leader needs to append cuts.
+// sharedCutState is the state with which a leader appends shared cuts, the appends at which all members of a cluster end a tick.
 type sharedCutState struct {
-	// isWanted is set when the last tick did not end at a cut for all views, or when the passing of time alone changes a view.
+	// isWanted is set when another shared cut is needed. That is so if the last tick did not end at a cut that applies to all views, or if
+	// the passing of time alone changes a view.
 	isWanted bool
-	// pending is the last cut that was submitted, and pendingTerm is the term in which it was submitted.
+	// pending is the log's ticket for the last cut that this node submitted, and pendingTerm is the leadership term in which it did so.
 	pending     *log.Ticket
 	pendingTerm *term
-	// submittedAt and appliedAt are the times at which a cut was last submitted and last applied. lastFullCutAt is when the last cut was submitted that
-	// all views must compute, even the slow ones.
+	// submittedAt and appliedAt are the times at which a cut was last submitted to the log and last applied. lastFullCutAt is the submission
+	// time of the last cut that exempted no slow view.
 	submittedAt, appliedAt, lastFullCutAt time.Time
-	// exemptSince has, for each slow view that the last cut has exempted, the time of its own last cut.
+	// exemptSince has an entry for each slow view that was exempt from ending a step at the last cut. The value is the time of the last cut
+	// that applied to the view.
 	exemptSince map[delta.RelationID]time.Time
-	// areAwaited is the last result of Options.AreCutsAwaited.
+	// areAwaited is set while some reader waits for cuts, so that they should be more frequent. It caches Options.AreCutsAwaited.
 	areAwaited bool
-	// expiredUntil has the last tick.Orders.Expire of each relation.
+	// expiredUntil has, for each relation, the instant up to which the latest order in the log (tick.Orders.Expire) expires its rows.
 	expiredUntil map[delta.RelationID]int64
 }
 
-// Lead tells the views of a replicated database that this node leads, and gives them the log's handle for that term. A nil handle means that
-// the node follows.
+// Lead is called when this node becomes the leader of a cluster, with the handle through which it appends to the log in that term. It is
+// called with nil when the node becomes a follower.
 func (r *Views) Lead(handle log.Log) {
 	if handle == nil {
 		r.o.term.Store(nil)
@@ -74,7 +79,8 @@ func (o *options) submitCut(ctx context.Context, in *term, orders tick.Orders) (
 	return orders.Submit(ctx, in.log, o.Clock.Now())
 }
 
-// noteTick records a finished tick.
+// noteTick updates the state after a tick has been applied. Another shared cut is wanted unless the tick ended at one that exempts no
+// view.
 func (c *sharedCutState) noteTick(t *tick.Tick) {
 	if c.expiredUntil == nil {
 		c.expiredUntil = map[delta.RelationID]int64{}
@@ -86,14 +92,15 @@ func (c *sharedCutState) noteTick(t *tick.Tick) {
 	}
 }
 
-// isCutPending reports whether the last cut that this node has submitted is still on its way to the source.
+// isCutPending reports whether this node has submitted a shared cut or an expiration order to the log that has neither been applied nor
+// failed.
 func (c *source) isCutPending() bool {
 	last := c.cuts.pending
 	return last != nil && c.pos.Less(last.Position) && log.Failed(last) == nil
 }
 
-// appendCutIfDue appends a shared cut, at which all members end a tick, if this node leads and one is wanted. If it is too early for that, it returns
-// how long to wait.
+// appendCutIfDue appends a shared cut, at which all members end a tick, if this node is the leader and a cut is wanted. If it is too
+// early for the cut, it returns how long to wait. Otherwise it returns 0.
 func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 	cuts, in := &c.cuts, c.o.term.Load()
 	if in == nil || !cuts.isWanted {
@@ -121,6 +128,7 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 		orders = tick.Orders{Exempt: exempt}
 	}
 	cuts.pendingTerm = in
-	cuts.pending, _ = c.o.submitCut(ctx, in, orders) // the log has reported why, and a later call tries again
+	// The error is ignored, because the log has reported it and a later call tries again.
+	cuts.pending, _ = c.o.submitCut(ctx, in, orders)
 	return 0
 }

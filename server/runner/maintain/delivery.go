@@ -14,7 +14,8 @@ import (
 // applies a tick (the appends between two Positions), and they wait in the changes.Buffer until the task of each view takes them. The
 // writer may put off some relations of a tick, as a columnwriter.DeferredChanges. Their changes are delivered in the background.
 
-// delivery passes the changes of one tick on to the tasks. It implements columnwriter.Readers.
+// delivery passes the changes of one tick to the changes.Buffer, from which the views' tasks read them. It implements
+// columnwriter.Readers. number is the tick, and changed collects the relations that it changes.
 type delivery struct {
 	o       *options
 	number  schedule.Tick
@@ -35,8 +36,8 @@ func (d *delivery) PassOn(id delta.RelationID, deltas changes.Deltas, appends in
 	return d.o.Changes.Add(id, changes.Chunk{Tick: d.number, Appends: appends}, deltas)
 }
 
-// startDeferred applies, in the background, the changes that the newest tick has put off, and then lets the readers of those relations
-// take the tick.
+// startDeferred applies, in the background, those changes of the newest tick that the column store's writer has put off. Afterwards it
+// lets the views that read the changed relations process the tick.
 func (c *source) startDeferred(ctx context.Context, job *columnwriter.DeferredChanges) {
 	s := c.o.scheduler
 	c.columns.Start(ctx, job, &delivery{o: c.o, number: c.pending.number}, func(err error) {

@@ -13,8 +13,8 @@
 //
 //   - A frame records the end of a tick: its Position, catalog, time and version (frames.go).
 //   - A hold is a counted reference that keeps a version open. Steps end at the frames whose versions are held.
-//   - A group is consecutive ticks that one step may merge (groups.go). A boundary is the frame that ends a group. A slow
-//     view passes the boundaries that it does not need itself.
+//   - A group is a series of consecutive ticks that one step may merge (groups.go). A boundary is the frame that ends a group. Steps must
+//     end there, except that a slow view may skip a boundary which only other views need.
 //   - A shared cut is an append at which every member of a cluster ends a tick (cuts.go). A slow view is exempt from most (exempt.go).
 //   - A visit is a function that every task runs when it is at one frame, as for a checkpoint (visit.go).
 //   - A backfill computes a new view in the background, before its definition commits (backfill.go).

@@ -12,19 +12,23 @@ import (
 )
 
 // A view whose every step is slow would never catch up if it had to end a step at each shared cut, a Position at which all members of a
-// cluster end a tick. The leader therefore exempts the view, and the views that read it, from most cuts. No member gives a subscriber a
-// resume token for the view at such a cut, so each member can decide by itself whether the view passes the cut, which means that its step
-// does not end there. Each node also exempts such a view from the boundaries that only other views need (groups.go).
+// cluster end a tick. The leader therefore exempts the view, and the views that read it (its readers), from most cuts. No member gives a
+// subscriber a resume token for the view at such a cut, so each member can decide by itself whether the view ends a step there.
+//
+// On the leader, findSlowViews and exemptFromNext choose the views. On every member, findExemptTasks applies that choice. Each node also
+// exempts slow views from the step ends that only other views need (groups.go).
 
-// slowView is a view that is behind, whose steps are slow, and that can be exempted.
+// slowView is a view that is behind and whose steps are too slow to end one at every shared cut of the cluster. The leader may exempt it
+// from some cuts. step is the duration of its latest step.
 type slowView struct {
 	id   delta.RelationID
 	step time.Duration
-	// withReaders has the view and its direct and indirect readers.
+	// withReaders has the view itself and all views that read it, directly or indirectly.
 	withReaders map[delta.RelationID]bool
 }
 
-// Exempt returns the views that a cut should exempt if another component appends it.
+// Exempt returns the views that are too slow to end a step at every shared cut, together with the views that read them. It is for other
+// components that append a cut, which list these views as exempt.
 func (r *Views) Exempt() []delta.RelationID {
 	slow, _ := r.o.scheduler.findSlowViews(cutEvery)
 	return listWithReaders(slow)
@@ -38,20 +42,21 @@ func listWithReaders(slow []slowView) []delta.RelationID {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// findSlowViews finds the views that cannot keep up with one cut per interval. slow lists the views that can be exempted, the quickest
-// first. The other views delay all cuts, and blocking is the longest step among them. For blocking, each view counts with the shorter of
-// its last two steps, so that a single slow step delays nothing.
+// findSlowViews finds the views that cannot keep up if they must end a step once per interval. The result slow lists those that can be
+// exempted from doing so, the quickest first. The remaining ones delay the shared cuts for all views, and the result blocking is the
+// longest step duration among them. For that duration, each view counts with the shorter of its last two steps, so that a single slow
+// step delays nothing.
 func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, blocking time.Duration) {
-	// Members of earlier releases ignore exemptions.
+	// No view is exempted while the cluster may have members of earlier releases, which ignore exemptions.
 	mayExempt := log.LevelOf(s.o.Log) > log.LevelChecked
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.eachAwake {
-		step := k.lastStepTimes[1] // the latest
+		step := k.lastStepTimes[1] // This is the duration of the latest step.
 		if slices.Contains(s.mu.running, &k.step) {
 			step = max(step, time.Since(k.step.began))
 		}
-		// An append-only view costs the same for each event however its steps end, so it would gain nothing from fewer cuts.
+		// An append-only view costs the same for each event wherever its steps end, so it would gain nothing from fewer and larger steps.
 		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutSpacingFactor*step < interval {
 			continue
 		}
@@ -66,8 +71,9 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 	return slow, blocking
 }
 
-// exemptFromNext chooses the views that the cut at the time now exempts, and records that cut. Each slow view gets cuts at its own pace. A cut
-// that it gets counts for all quicker views too, or a reader of two slow views might never find a cut that both have.
+// exemptFromNext chooses the views that need not end a step at the shared cut which is submitted at the time now, and records that cut.
+// slow must be sorted with the quickest view first. Each slow view takes part in cuts at its own pace, but only in a cut in which all
+// quicker views take part too. Otherwise a view that reads two slow views might never find a cut at which both end a step.
 func (c *sharedCutState) exemptFromNext(slow []slowView, now time.Time) []delta.RelationID {
 	lastCutOf := func(v slowView) time.Time { return cmp.Or(c.exemptSince[v.id], c.submittedAt) }
 	for len(slow) > 0 && now.Sub(lastCutOf(slow[0])) >= cutSpacingFactor*slow[0].step {
@@ -84,8 +90,9 @@ func (c *sharedCutState) exemptFromNext(slow []slowView, now time.Time) []delta.
 	return listWithReaders(slow)
 }
 
-// addWithReaders adds a view and its direct and indirect readers to a set. It reports false if one of them cannot be exempted, because its
-// rows may depend on where its steps end. The caller holds the mutex, as for the methods below.
+// addWithReaders adds the view of the task k, and all views that read it directly or indirectly, to set. It returns false if one of them
+// cannot be exempted from ending its steps where other views do, because its rows may depend on where its steps end. The caller holds the
+// mutex, as for the methods below.
 func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool {
 	if set[k.id] {
 		return true
@@ -101,7 +108,8 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	if dependsOnOrder || dependsOnPast || usesPartialResults || k.scheduled.Holds() {
 		return false
 	}
-	if rel.Spread != nil && s.o.Versions.Keep > 0 { // Package exchange may read this view's state at any cut.
+	// Package exchange, which merges the shards' results, may read a sharded view at any shared cut, so such a view must not skip one.
+	if rel.Spread != nil && s.o.Versions.Keep > 0 {
 		return false
 	}
 	for reader := range s.mu.plan.Readers(k.id) {
@@ -112,9 +120,9 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	return true
 }
 
-// findExemptTasks returns the tasks that need not end a step at the newest tick, a shared cut from which the leader has exempted the given
-// views. It checks the list again, because definitions may have changed since the leader decided, and returns nil if the list is no longer
-// valid as a whole.
+// findExemptTasks returns the tasks of the views in exempt, which the leader has exempted from ending a step at the newest tick.
+// Definitions may have changed since the leader decided, so it checks the list again. It returns nil if any listed view can no longer be
+// exempted, or is read by a view that is not listed.
 func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*task) {
 	found := map[delta.RelationID]bool{}
 	for _, id := range exempt {

@@ -19,7 +19,8 @@ import (
 // new view is computed from the rows that are left, so every member, replay and restore must remove the same rows at the same Position.
 // In a cluster the order is part of a shared cut (cuts.go).
 
-// orderExpiration appends an order if rows are due to expire on a node outside a cluster, and reports whether it has done so.
+// orderExpiration appends an order to the log if rows are due to expire, and reports whether it has done so. It is for a node outside a
+// cluster.
 func (c *source) orderExpiration(ctx context.Context, now time.Time) bool {
 	if c.o.Order == nil || c.isReplaying.Load() || c.isCutPending() {
 		return false
@@ -33,8 +34,9 @@ func (c *source) orderExpiration(ctx context.Context, now time.Time) bool {
 	return err == nil // The log has reported a failure, and the next heartbeat tries again.
 }
 
-// findExpirable is the leader's decision on which rows expire at the time now. It returns, for each relation with such rows, the instant in Unix
-// microseconds up to which they expire. The leader decides because only it knows what publications have yet to read.
+// findExpirable decides which rows expire at the time now. It returns, for each relation with such rows, the instant in Unix microseconds
+// up to which they expire. Only the node that writes the log decides this, because only it knows which rows the publications have yet to
+// read.
 func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 	orders := map[delta.RelationID]int64{}
 	for _, rel := range c.time.expiring {
@@ -42,10 +44,14 @@ func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 			continue
 		}
 		until := rel.Horizon(now)
-		if c.pos != c.o.Log.End() { // The column store has not seen the later rows, so it cannot tell whether a reader still needs them.
+		// If the log has appends that are not applied yet, only rows from before the last applied tick may expire. The column store has not seen
+		// the later rows, so it cannot tell whether a reader still needs them.
+		if c.pos != c.o.Log.End() {
 			until = min(until, c.moment.Now.UnixMicro()-1)
 		}
-		if at, isBehind := c.o.scheduler.findTimeIfBehind(rel.ID); isBehind { // Nor has it seen the rows that a view has yet to emit.
+		// If the relation is a view that is behind, only rows from before the time that it has reached may expire. The column store has not seen
+		// the rows that the view has yet to emit.
+		if at, isBehind := c.o.scheduler.findTimeIfBehind(rel.ID); isBehind {
 			until = min(until, at.UnixMicro()-1)
 		}
 		until, due := c.findExpirableInShards(rel, until, now)
@@ -59,7 +65,8 @@ func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 	return orders
 }
 
-// findTimeIfBehind returns the time that a view has reached, if it has ticks left to take.
+// findTimeIfBehind returns the time of the last tick that a view has processed. isBehind is false, and the time zero, if the view has no
+// ticks left to process.
 func (s *scheduler) findTimeIfBehind(id delta.RelationID) (_ time.Time, isBehind bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,7 +94,8 @@ type expiredInput struct {
 	id   delta.RelationID
 }
 
-// noteExpiredInputs tells the readers of each relation whose rows expire in the newest tick. The caller holds the mutex.
+// noteExpiredInputs records the expirations that the newest tick f orders in the tasks of the views that read the affected relations. The
+// caller holds the mutex.
 func (s *scheduler) noteExpiredInputs(f *frame) {
 	for id := range f.Orders.Expire {
 		for reader := range s.mu.plan.Readers(id) {
@@ -96,8 +104,9 @@ func (s *scheduler) noteExpiredInputs(f *frame) {
 	}
 }
 
-// isNeededForFill reports whether a relation is read by a view that has yet to be computed, or whose definition is in no checkpoint
-// yet. The relation's rows must not expire meanwhile, because the view is computed from them, now or in a replay.
+// isNeededForFill reports whether the rows of a relation must not expire yet, because a view may still be computed from them. That is so
+// if a view that reads the relation has yet to be computed. It is also so if such a view's definition is in no checkpoint yet, because a
+// replay would compute the view again.
 func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,12 +120,14 @@ func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
 	return false
 }
 
-// isExpirySuspended reports whether less than one retention period has passed since a restore to the past or a jump of the clock.
+// isExpirySuspended reports whether expiration is paused for a relation with the retention in t. The pause lasts for one retention period
+// after a point-in-time restore or a jump of the clock.
 func (o *options) isExpirySuspended(t catalog.Timing, now time.Time) bool {
 	return t.IsExpirySuspended(o.Log.History().RetentionSuspendedSince(), now)
 }
 
-// passViewExpirations hands the expirations of append-only views to their tasks, and returns the other changes.
+// passViewExpirations takes the expirations of append-only views out of changes, and queues them for those views' tasks, which apply them
+// in a step. It returns the remaining expirations.
 func (c *source) passViewExpirations(changes []columnar.RelationChange) []columnar.RelationChange {
 	return slices.DeleteFunc(changes, func(change columnar.RelationChange) bool {
 		rel, ok := c.catalog.ByID(change.Relation)
@@ -127,7 +138,8 @@ func (c *source) passViewExpirations(changes []columnar.RelationChange) []column
 	})
 }
 
-// definitionHolds counts, for each relation, the open transactions whose definitions rely on which of its rows have expired.
+// definitionHolds counts, for each relation, the open transactions that keep its rows from expiring (HoldRows). Such a transaction
+// commits a definition that relies on which of the rows have expired.
 type definitionHolds struct {
 	mu     sync.Mutex
 	counts map[delta.RelationID]int
@@ -145,7 +157,8 @@ func (h *definitionHolds) add(id delta.RelationID, n int) {
 	}
 }
 
-// list holds all rows of each relation, which the zero Position stands for.
+// list returns a hold on all rows of each relation that a transaction keeps from expiring. The hold's Position is zero, which stands for
+// all rows. If id is not 0, list considers only that relation.
 func (h *definitionHolds) list(id delta.RelationID) (holds []views.HistoryHold) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -157,7 +170,8 @@ func (h *definitionHolds) list(id delta.RelationID) (holds []views.HistoryHold) 
 	return holds
 }
 
-// HoldRows keeps the rows of a relation from expiring until release is called. It returns when all earlier orders are in the log.
+// HoldRows keeps the rows of a relation from expiring until release is called. It first waits until any expiration order that was
+// submitted earlier is in the log.
 func (r *Views) HoldRows(ctx context.Context, id delta.RelationID) (release func(), err error) {
 	c := r.source
 	c.time.holds.add(id, 1)

@@ -16,21 +16,23 @@ import (
 )
 
 // A query needs all its views at one Position, although each view advances by itself, in steps over ranges of ticks. This file decides
-// where those steps can end. It keeps a frame, the record of a tick's end, for each such tick, and tells the schedule.Schedule about two
-// kinds that a step must not pass unless its view is exempt (exempt.go).
+// where those steps end, prepares each step (prepare) and records its results (complete). It keeps a frame, the record of a tick's end,
+// for each tick at which a step can end. A step must not run past two kinds of frame, unless its view is exempt (exempt.go):
 //
-// A boundary ends a group, which is a series of ticks that may be merged into one step (groups.go). A stop is a tick whose version is open,
-// so that a query may read it. A version is open while anybody holds a counted reference to it:
+//   - A boundary ends a group, which is a series of ticks that may be merged into one step (groups.go).
+//   - A stop is a tick whose version is open, so that a query may read it. A version is the snapshot of the database at one Position.
 //
-//   - Readers hold the versions that they read, and views.Latest the newest.
-//   - A task that is awake (behind the newest tick) holds the last version that has its view, so that there is always one to read, and the
-//     version at the end of its step.
-//   - A task holds each version that it will have to read, such as that of its definition.
+// A version is open while anybody holds a counted reference to it:
 //
-// A reader that waits for several views therefore always gets a version with all of them: the slowest view holds a version at which the
-// others stop too.
+//   - Queries hold the versions that they read, and views.Latest holds the newest version.
+//   - A task that is awake (behind the newest tick) holds the last version that has its view, so that there is always one to read. It
+//     also holds the version at the end of its running step.
+//   - A task holds each version that it will have to read, such as the version at its definition. Such a reference is called a pin.
+//
+// A query that waits for several views therefore always gets a version with all of them: the slowest view holds a version at which the
+// others end a step too.
 
-// versionRef is a counted reference that keeps a version open. It may be nil.
+// versionRef is a counted reference that keeps a version, the snapshot of the database at one Position, open. It may be nil.
 type versionRef = *views.Held[*version.Version]
 
 func release(list ...versionRef) {
@@ -49,22 +51,25 @@ type frame struct {
 	records int64
 	// hasCommits says that the tick has more than events from producers, such as a SQL commit.
 	hasCommits bool
-	// group describes the ticks up to this one that a view may merge into one step. isProvisional says that steps must end at this frame only
-	// because the next tick did not fit into that group, so widenGroup may lift the requirement later.
+	// group has the size of the consecutive ticks up to this one that a view may merge into one step. isProvisional is set if steps must end
+	// at this frame only because the next tick would have made that group too large. widenGroup may then lift the requirement later.
 	group         group
 	isProvisional bool
-	// exemptTasks are the tasks of slow views that need not end a step here, although the frame is a boundary: see exempt.go.
+	// exemptTasks are the tasks of slow views that need not end a step at this frame, although all other tasks must: see exempt.go.
 	exemptTasks []*task
-	// version is nil if the relations cannot be read at the tick, or if the version has closed. The field does not keep the version open.
+	// version is the snapshot of the database at this tick. It is nil if the relations cannot be read at the tick, or if the snapshot has
+	// been closed. The field does not keep the snapshot open.
 	version versionRef
-	// visit is set for a frame that repeatFrame has added, which has no changes and the same Position as the frame before it.
+	// visit is the function that every view runs at this frame, as for a checkpoint, or nil. Such a frame comes from repeatFrame: it has no
+	// changes, and the same Position as the frame before it.
 	visit *visit
-	// saved is set for the first frame after a start, which repeatFrame has added too, if the views load this checkpoint in their steps to it.
+	// saved is the checkpoint that each view loads in its step to this frame. It is set only in the first frame after startup, which has no
+	// changes, and only if the views load their state in the background.
 	saved *checkpoint.Checkpoint
 }
 
-// forgetClosed reports whether the frame's version has closed, and if so clears the pointer. A closed version still references the rows that
-// the column store had in memory, and a view that is behind keeps many frames.
+// forgetClosed reports whether the frame's snapshot (f.version) has been closed, and if so clears the pointer. That frees memory: a
+// closed snapshot still references the rows that the column store had in memory, and a view that is behind keeps many frames.
 func (f *frame) forgetClosed() bool {
 	if !f.version.IsOpen() {
 		f.version = nil
@@ -72,21 +77,24 @@ func (f *frame) forgetClosed() bool {
 	return f.version == nil
 }
 
-// pin is a reference that keeps a version open. It is released once the tick until has been taken.
+// pin is a reference that keeps a snapshot of the database open for a task that is behind. It is released once the tick in the field
+// until has been processed.
 type pin struct {
 	until schedule.Tick
 	held  versionRef
 }
 
-// frames has the frames at which a step can end.
+// frames has the records of those tick ends at which a view's step can end.
 type frames struct {
 	newest *frame
-	// stops are the frames whose versions were open when last checked, boundaries those whose ticks must not be merged with the next tick,
-	// and commits those that border on a SQL commit (see catchup.go). All three lists are sorted by tick.
+	// stops has the frames whose snapshots were open, so that queries could read them, when last checked. boundaries has the frames whose
+	// ticks must not be merged with the next tick. commits has the frames just before or after a SQL commit (see catchup.go). All three lists
+	// are sorted by tick.
 	stops, boundaries, commits []*frame
-	// newestVersion keeps the newest version open, and candidateVersion the version of the tick that findStop has last returned.
+	// newestVersion keeps the newest snapshot of the database open. candidateVersion keeps open the snapshot at the tick that findStop has
+	// last proposed as the end of a step.
 	newestVersion, candidateVersion versionRef
-	// pins keep versions open on behalf of all tasks. Each is released when every task has passed its tick.
+	// pins keep snapshots open on behalf of all tasks. Each pin is released when every task has passed its tick.
 	pins []pin
 }
 
@@ -94,8 +102,9 @@ func findFrame(list []*frame, number schedule.Tick) (int, bool) {
 	return slices.BinarySearchFunc(list, number, func(f *frame, number schedule.Tick) int { return cmp.Compare(f.number, number) })
 }
 
-// findStop returns the first tick after the given one whose version is open, and implements schedule.Options.StopAfter. It holds that version
-// in s.mu.candidateVersion, because the version could otherwise close before the step begins.
+// findStop returns the tick at which the next step of the task k must end at the latest. That is the first tick after the given one whose
+// snapshot of the database is open, or else the newest tick. It keeps a reference to the snapshot in s.mu.candidateVersion, because the
+// snapshot could otherwise close before the step begins. It implements schedule.Options.StopAfter.
 func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.releaseCandidate()
 	s.widenGroup(after)
@@ -117,14 +126,14 @@ func (s *scheduler) releaseCandidate() {
 	s.mu.candidateVersion = nil
 }
 
-// endsGroup reports whether the newest frame is a boundary, so that no step merges its tick with the next. The caller holds the mutex, as
+// endsGroup reports whether the newest tick is marked as one that no step may merge with the next tick. The caller holds the mutex, as
 // for all methods in this file.
 func (s *scheduler) endsGroup() bool {
 	n := len(s.mu.boundaries)
 	return n > 0 && s.mu.boundaries[n-1] == s.mu.newest
 }
 
-// endGroup makes the newest frame a boundary, so that no step merges its tick with the next.
+// endGroup marks the newest tick as a boundary, which means that no step may merge it with the next tick.
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
 	f.exemptTasks = nil
@@ -137,11 +146,14 @@ func (s *scheduler) endGroup() {
 	s.mu.boundaries = append(s.mu.boundaries, f)
 }
 
-// pinForQueries keeps the newest version open for views that are behind and will need it when they get there.
+// pinForQueries keeps the newest snapshot of the database open for the views that are behind and will need it when they get there. isCut
+// is true if the tick had to end at this Position, as at a shared cut of a cluster. Two kinds of view need the snapshot:
 //
-// A view without an incremental form needs a version to run its whole query. It normally skips to the next open version, but must not skip
-// this one if a tick has to end here (isCut), or if a view that reads it depends on the order of changes. If isCut is set, a view that was
-// exempt from the previous cut keeps the version too, for its subscribers. exemptTasks are exempt from this cut, and keep nothing.
+//   - A view without an incremental form runs its whole query on a snapshot. It normally skips ahead to the next open snapshot, but must
+//     not skip this one if isCut is true, or if a view that reads it depends on the order of changes.
+//   - A slow view that was exempt from the previous cut needs the snapshot for its subscribers, if isCut is true.
+//
+// The tasks in exemptTasks are exempt from this cut, and keep nothing open.
 func (s *scheduler) pinForQueries(isCut bool, exemptTasks []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
@@ -156,14 +168,16 @@ func (s *scheduler) pinForQueries(isCut bool, exemptTasks []*task) {
 	}
 }
 
-// pin keeps the version of a frame open until the task has passed it. newest is a hold on that version, if the frame has one.
+// pin keeps the snapshot of the frame f open until the task has passed f. newest is an existing reference to that snapshot. pin does
+// nothing if f has no snapshot.
 func (k *task) pin(f *frame, newest versionRef) {
 	if n := len(k.pins); f.version != nil && (n == 0 || k.pins[n-1].until != f.number) {
 		k.pins = append(k.pins, pin{f.number, newest.Retain()})
 	}
 }
 
-// advance adds a frame, and wakes the readers of the changed relations and the tasks in wanted.
+// advance adds f as the newest tick. It wakes the tasks that must process the tick: those that read a relation in changed, and those in
+// wanted.
 func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task) {
 	if s.mu.newest.hasCommits || f.hasCommits {
 		s.addPreferredEnd(s.mu.newest)
@@ -182,9 +196,9 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 	f.number, s.mu.newest = s.mu.plan.Newest(), f
 }
 
-// addVersion completes v with snapshots of the stores, marks the views that have yet to take the tick as missing, and makes v the version
-// of the newest frame. past says that some store is ahead of the tick, as happens in a replay. It returns the reference to the previous
-// version, which the caller must release.
+// addVersion makes v the snapshot of the database at the newest tick. It adds snapshots of the stores to v, and marks the views that have
+// yet to process the tick as missing. past is true if some store is ahead of the tick, as happens in a replay. addVersion returns the
+// reference to the previous snapshot, which the caller must release.
 func (s *scheduler) addVersion(v *version.Version, past bool) (previous versionRef, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
 	for k := range s.eachAwake {
@@ -202,7 +216,7 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous versionR
 	}
 	columns, err := snapshot()
 	if err != nil {
-		_ = rows.Close() // err says more
+		_ = rows.Close() // The first error is the one worth reporting.
 		return nil, err
 	}
 	v.Stores = version.StoresOf(rows, columns)
@@ -214,7 +228,8 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous versionR
 	return previous, nil
 }
 
-// setState sets a view's State for later versions, or removes it if state is nil. It copies the map first if a version shares it.
+// setState sets the State with which a view appears in later snapshots of the database, or removes it if state is nil. It copies the map
+// of states first if an existing snapshot shares it.
 func (s *scheduler) setState(id delta.RelationID, state *version.State) {
 	if s.mu.states[id] == state {
 		return
@@ -247,7 +262,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
 		Records: end.records - k.from.records, IsSlow: ticks.Slow, HasWritten: k.wroteAt >= ticks.To}
-	if end.version == s.mu.candidateVersion { // The step takes over the reference that findStop has acquired.
+	if end.version == s.mu.candidateVersion { // The step takes over the reference to the snapshot that findStop has acquired.
 		t.Version, s.mu.candidateVersion = s.mu.candidateVersion, nil
 	}
 	for in := range s.mu.plan.InputsOf(ticks) {
@@ -270,13 +285,14 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	return t
 }
 
-// complete records the results of a successful step, and wakes the readers that wait for the view. It returns the references to versions
+// complete records the results of a successful step, and wakes the queries that wait for the view. It returns the references to snapshots
 // that are no longer needed, which the caller releases after unlocking.
 func (s *scheduler) complete(t *step) (unused []versionRef) {
 	k := t.planned.Task.Value
 	if t.Outcome != nil {
 		k.addOutcome(t.Outcome, s.mu.plan.Passed())
-		// The views that read this view may have to be computed from the same version, so it stays open.
+		// If the view was computed from all its input rows, the views that read it may have to be computed from the same snapshot. That snapshot
+		// therefore stays open until all tasks have passed it.
 		if t.Outcome.ConcernsReaders() && t.IsRead && t.Version != nil {
 			s.mu.pins = append(s.mu.pins, pin{t.Ticks.To, t.Version.Retain()})
 		}
@@ -321,8 +337,8 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 	return unused
 }
 
-// forgetPassed frees the frames, pins and buffered changes that no task needs any more. It returns the references to versions that the
-// caller must release.
+// forgetPassed frees the tick records, the references to snapshots and the buffered changes that no task needs any more. It returns those
+// references, which the caller must release.
 func (s *scheduler) forgetPassed() (unused []versionRef) {
 	before := s.mu.plan.Passed()
 	complete := s.mu.plan.Complete()
@@ -345,7 +361,7 @@ func (s *scheduler) forgetPassed() (unused []versionRef) {
 	return unused
 }
 
-// dropVersions gives up all of the scheduler's references to versions after its last step, and returns them for the caller to release.
+// dropVersions removes all of the scheduler's references to snapshots after its last step, and returns them for the caller to release.
 func (s *scheduler) dropVersions() []versionRef {
 	unused := []versionRef{s.mu.newestVersion}
 	for k := range s.eachAwake {
@@ -358,7 +374,7 @@ func (s *scheduler) dropVersions() []versionRef {
 	return unused
 }
 
-// dropVersions gives up the references to versions of a task that has caught up or was abandoned, and returns them for the caller to
+// dropVersions removes the references to snapshots from a task that has caught up or was abandoned, and returns them for the caller to
 // release.
 func (k *task) dropVersions() []versionRef {
 	unused := []versionRef{k.servedVersion}
@@ -380,8 +396,9 @@ func (s *scheduler) findComplete() log.Position {
 	return at
 }
 
-// repeatFrame adds a tick without changes at the newest Position, which no step merges with its neighbours, and wakes the tasks in wanted.
-// The tick is for v, a function that each view runs there as for a checkpoint, or for the start of a backfill or of the server.
+// repeatFrame adds a tick without changes at the newest Position, and wakes the tasks in wanted. No step merges this tick with its
+// neighbours. Such a tick gives tasks a step of their own in which to run v, as for a checkpoint, to begin a backfill, or to load their
+// state at startup.
 func (s *scheduler) repeatFrame(v *visit, wanted []*task) {
 	s.endGroup()
 	before := s.mu.newest

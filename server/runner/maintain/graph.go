@@ -11,15 +11,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file keeps the graph of tasks in line with the catalog: it creates and ends tasks when views are defined and dropped, and connects
-// each task to its inputs. The inputs follow from the catalog alone, so they are known before a task that is behind has reached and compiled
-// its definition.
+// This file keeps the graph of tasks in line with the catalog. Each materialized view has one task, and the graph's edges lead from a
+// task to the relations that it reads. redefine creates and ends tasks when views are defined and dropped, and connect sets each task's
+// inputs. The inputs follow from the catalog alone, so they are known before a task that is behind has reached and compiled its
+// definition.
 
-// redefine adapts the tasks to the definitions of the next tick. It returns the tasks that must take that tick, and those among them whose
-// own definitions change. The caller holds the mutex, as for all methods in this file.
+// redefine creates, updates and ends tasks according to the catalog changes in t, which is the next tick. earlier is the catalog before
+// that tick. The result wanted has the tasks that must take a step for the tick, and the result defined has those among them whose own
+// view is created, changed or dropped. The caller holds the mutex, as for all methods in this file.
 func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, defined []*task) {
 	next := s.mu.plan.Newest() + 1
-	var ids []delta.RelationID // the materialized views that the tick creates, changes or drops
+	var ids []delta.RelationID // ids has the materialized views that the tick creates, changes or drops.
 	for _, d := range t.Changed {
 		rel := cmp.Or(d.After, d.Before)
 		for reader := range s.mu.plan.Readers(rel.ID) {
@@ -71,7 +73,8 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 	return wanted, defined
 }
 
-// connect gives the tasks the inputs that their views have in the catalog snap, from the tick from on.
+// connect sets the inputs of each task to those that its view has in the catalog snap. The new inputs apply to the given tick and all
+// later ticks.
 func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule.Tick) {
 	done := map[*task]bool{}
 	for _, k := range tasks {
@@ -81,7 +84,7 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		done[k] = true
 		rel, _ := snap.ByID(k.id)
 		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
-		// A view that adopts a backfill in this tick takes over the backfill's circuit, so it also depends on that task.
+		// A view whose definition is in this tick takes over the circuit of its backfill, so its task must also wait for the backfill's task.
 		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
 			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].backfillTask.scheduled, Held: true})
 		}
@@ -89,8 +92,9 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 	}
 }
 
-// findReadersOfExpiring returns the tasks of those views among rel and its direct and indirect inputs that read a relation with a retention. Whether
-// such a view keeps a history depends on the views that read it, so it must take a step to notice that rel has changed. rel may be nil.
+// findReadersOfExpiring returns the tasks of the views that must take a step because the view rel, which may be nil, was defined or
+// changed. The candidates are rel itself and the views that it reads, directly or not. A candidate is returned if it reads a relation
+// with a retention, because whether it keeps the results of expired rows depends on the views over it.
 func (s *scheduler) findReadersOfExpiring(snap *catalog.Snapshot, rel *catalog.Relation) (list []*task) {
 	if rel == nil {
 		return nil
@@ -103,8 +107,9 @@ func (s *scheduler) findReadersOfExpiring(snap *catalog.Snapshot, rel *catalog.R
 	return list
 }
 
-// inputsOf returns the inputs of the view rel: the relations whose changes it takes, and the views whose circuits it inspects. The latter
-// are Held, which means that they wait for its steps. read are the relations that its query reads.
+// inputsOf returns the scheduler's inputs for the view rel. The parameter read has the relations that the view's query reads. The result
+// has the relations whose changes the view processes, and the views whose operator state it inspects. An input of the second kind has
+// Held set, which makes it wait for this view's steps.
 func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
 	add := func(id delta.RelationID, held bool) {
 		in := schedule.Input[*task]{Relation: id}
@@ -129,7 +134,8 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 		if in.Kind == catalog.View {
 			continue
 		}
-		add(in.ID, in.Expires() && !in.AppendOnly) // the view asks a downsampling input which time buckets it still has
+		// A downsampling input with a retention must wait for this view's steps, because this view asks it which time buckets it still has.
+		add(in.ID, in.Expires() && !in.AppendOnly)
 		if in.Kind == catalog.Stream {
 			add(view.Arrivals, false)
 		}
@@ -137,8 +143,8 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 			events = append(events, in)
 		}
 	}
-	// A stream without new events borrows the event time of the view's other streams. That time is found in the circuits of the append-only
-	// views between those streams and this view, so they must wait for this view's steps.
+	// If the view reads several streams and one of them has no new events, that stream borrows the event time of the others. The view reads
+	// that time from the circuits of the append-only views between it and those streams, so those views must wait for this view's steps.
 	usesEventTime := rel.Final || len(rel.EventTimes) > 0
 	if len(events) < 2 || !usesEventTime {
 		return inputs
@@ -153,14 +159,16 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 	return inputs
 }
 
-// addTask adds a task to s.tasks, and removeTask removes it.
+// addTask adds a task to s.tasks. It replaces the list with a copy, as removeTask does, because other goroutines read it without the
+// mutex.
 func (s *scheduler) addTask(k *task) { s.tasks.Store(new(append(slices.Clip(*s.tasks.Load()), k))) }
 
 func (s *scheduler) removeTask(k *task) {
 	s.tasks.Store(new(slices.DeleteFunc(slices.Clone(*s.tasks.Load()), func(other *task) bool { return other == k })))
 }
 
-// withProducers returns some tasks and those of the views that they read, directly or not. Every task comes after the tasks of its inputs.
+// withProducers returns the given tasks together with the tasks of all views that they read, directly or not. Every task comes after the
+// tasks of its inputs.
 func (s *scheduler) withProducers(tasks []*task) (list []*task) {
 	seen := map[*task]bool{}
 	var add func(*task)
@@ -200,7 +208,9 @@ func (s *scheduler) findOrdered(snap *catalog.Snapshot) map[delta.RelationID]boo
 	return ordered
 }
 
-// noteSaved records that a replay no longer needs the stores as they were at the task's definition, so rows may expire again.
+// noteSaved clears the mark that the task's view has a definition which is in no checkpoint yet. While the mark is set, the rows of the
+// view's inputs must not expire, because a replay after a crash would compute the view from them again (isNeededForFill). Clearing it
+// lets those rows expire.
 func (s *scheduler) noteSaved(k *task) {
 	k.unsavedDefinition = 0
 	delete(s.mu.unsaved, k)

@@ -14,7 +14,8 @@ import (
 // Consecutive ticks are therefore collected into groups with a bounded number of records and bytes. The end of a group is a boundary, at
 // which a step must end. A slow view may pass a boundary that it does not need itself: see findUnconcernedTasks.
 
-// passedShare bounds the input that a view carries past a boundary to that fraction of a group, so that its step is not much larger than one.
+// passedShare limits how much input a slow view may accumulate when it is exempt from ending a step with the other views. The limit is
+// 1/passedShare of the records that one step may merge, so that the view's step does not become much larger than usual.
 const passedShare = 4
 
 // MergeLimit returns the number of records up to which appends may be merged into one tick. A single append is never
@@ -27,8 +28,8 @@ type group struct {
 	records, bytes int64
 }
 
-// extend adds the ticks of next, if the applier could have merged their appends with those of g. It reports
-// whether it has added them.
+// extend adds the ticks of next to g, and reports whether it has done so. It refuses if the combined group would exceed the limits on
+// records and bytes, or if the appends of the two groups must not be merged into one step.
 func (g *group) extend(o *options, next group) bool {
 	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span) {
 		return false
@@ -37,8 +38,8 @@ func (g *group) extend(o *options, next group) bool {
 	return true
 }
 
-// addToGroup adds a tick with size bytes to the current group, and makes the frame before it a boundary if steps must end there. The caller
-// holds the mutex.
+// addToGroup adds the tick t, whose changes take size bytes, to the current group of ticks that one step may merge. If t cannot join that
+// group, it starts a new group, and the tick before t becomes a boundary at which steps must end. The caller holds the mutex.
 func (c *source) addToGroup(t *tick.Tick, size int64) {
 	s, next := c.o.scheduler, group{t.Span, t.Records, size}
 	entersCell := t.CellStart != c.time.cellStart
@@ -57,8 +58,9 @@ func (c *source) addToGroup(t *tick.Tick, size int64) {
 	c.group = next
 }
 
-// findUnconcernedTasks returns the slow views, with their readers, that do not need the boundary at the newest frame. Their rows do not
-// depend on where their steps end, and they have had little input since their last boundary. The caller holds the mutex.
+// findUnconcernedTasks returns the tasks that need not end a step at the newest tick, although other tasks must. They are the tasks of
+// slow views and of the views that read those. Their rows must not depend on where their steps end, and they must have had little input
+// since the last tick at which they had to end a step. The caller holds the mutex.
 func (s *scheduler) findUnconcernedTasks() []*task {
 	var previous frame
 	if n := len(s.mu.boundaries); n > 1 {
@@ -93,8 +95,8 @@ func (s *scheduler) findUnconcernedTasks() []*task {
 	return slices.Collect(maps.Keys(passing))
 }
 
-// countInput estimates the rows of a task's input after a tick. A view that it reads may have yet to emit its rows, so the input of that
-// view counts too. counted has the results so far.
+// countInput estimates how many input rows the task k has in the ticks after the given one. An input view that is behind has yet to emit
+// its rows, so that view's own input counts as an estimate of them. counted caches the results by task.
 func (s *scheduler) countInput(k *task, after schedule.Tick, counted map[*task]int64) int64 {
 	if rows, ok := counted[k]; ok {
 		return rows
@@ -111,9 +113,9 @@ func (s *scheduler) countInput(k *task, after schedule.Tick, counted map[*task]i
 	return counted[k]
 }
 
-// widenGroup lets the step that begins after a tick cover more ticks. It removes the forced ends of steps (boundaries) that exist only
-// because a group of ticks was full. That is possible when the limit on merged records has grown while the ticks waited. The caller holds
-// the mutex.
+// widenGroup lets the step that begins after the given tick cover more ticks. It removes those forced step ends (boundaries) that exist
+// only because a group of ticks had reached its size limit. That is possible if the limit has grown while the ticks waited. The caller
+// holds the mutex.
 func (s *scheduler) widenGroup(after schedule.Tick) {
 	i, _ := findFrame(s.mu.boundaries, after+1)
 	for i+1 < len(s.mu.boundaries) && s.mu.boundaries[i].isProvisional {

@@ -16,14 +16,15 @@ import (
 // registers the needs of the next replay, of the --history window and of views that are behind. It also passes the oldest need on to the
 // stores: as pins of the log, and as the undo floor, below which a heap discards its undo records.
 
-// These are the names under which this package registers with views.Holders. The log also stores the views' pin under viewsHolder.
+// These are the names under which this package registers, in views.Holders, which old records it still needs. viewsHolder is also the
+// name of the pin with which the log retains the records for the next replay.
 const (
 	viewsHolder       = "views"
 	windowHolder      = "--history"
 	definitionsHolder = "definitions"
 )
 
-// historyStarts has the Positions from which a replay and queries of the past need history.
+// historyStarts has the oldest Positions that two consumers of old records need: the replay at the next start, and time-travel queries.
 type historyStarts struct {
 	mu struct {
 		sync.Mutex
@@ -42,15 +43,16 @@ func (r *Views) HistoryStart() time.Time {
 	return now.Add(-o.Window)
 }
 
-// moveWindow moves the beginning of the --history window to start, and gives up the undo records (previous values of rows) from before it.
-// The Position is looked up in the log, which knows the times of appends, so a restart does not shorten the history.
+// moveWindow moves the beginning of the --history window to the time start, and lets the stores discard the undo records (previous values
+// of rows) from before it. The log translates the time to a Position, because it stores the times of appends. A restart therefore does
+// not shorten the history.
 func (c *source) moveWindow(start time.Time) {
 	if start.IsZero() {
 		return
 	}
 	window, err := c.o.Log.PositionAt(start)
 	if err != nil {
-		return // the floor stays until the next try
+		return // The undo records are kept until the next attempt.
 	}
 	p := &c.checkpoints.history
 	p.mu.Lock()
@@ -86,8 +88,8 @@ func (c *source) registerHolds() {
 	holders.Register(definitionsHolder, views.ExpiringRows, c.time.holds.list)
 }
 
-// listBehind returns the Position of each view that is behind, after which it still needs the changes of its inputs. If id is not 0, it
-// considers only that view.
+// listBehind returns a hold for each view that is behind. The hold has the view's Position, after which the view still needs the changes
+// of its inputs. If id is not 0, listBehind considers only that view.
 func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,8 +102,8 @@ func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) 
 	return holds
 }
 
-// retainFrom records that the next start replays the log from p. It then lets the log and the heaps discard the log records and undo
-// records that no holder needs any more.
+// retainFrom records that the next start replays the log from p. It then lets the log and the stores discard the log records and undo
+// records that nobody in views.Holders needs any more.
 func (c *source) retainFrom(p log.Position) error {
 	o, past := c.o, &c.checkpoints.history
 	past.mu.Lock()
@@ -116,7 +118,8 @@ func (c *source) retainFrom(p log.Position) error {
 			o.Log.Unpin(name)
 			continue
 		}
-		// Only the error of the views' own pin counts. Any other holder finds out that its Position is gone when it reads from there.
+		// Only a failure to retain the records for the views' replay is returned. Any other consumer finds out that its Position is gone when it
+		// reads from there.
 		if err := o.Log.Pin(name, holds[i].After); name == viewsHolder {
 			failed = err
 		}
@@ -124,18 +127,18 @@ func (c *source) retainFrom(p log.Position) error {
 	return failed
 }
 
-// reclaimableSpace tracks disk space that nobody needs any more, but that only another tick frees. An idle server appends a tick for it:
-// see sendHeartbeat.
+// reclaimableSpace tracks disk space that nobody needs any more, but that is freed only when another tick is applied. An idle server
+// appends an event in order to cause such a tick: see sendHeartbeat.
 type reclaimableSpace struct {
-	// retired is the result of columnar.Store.Retired just before the newest version was created. Files that were retired later stay on disk
-	// while that version is open.
+	// retired is the column store's count of file replacements (columnar.Store.Retired) just before the newest snapshot of the database was
+	// taken. Files that were replaced later stay on disk while that snapshot is open.
 	retired uint64
-	// undo is the end of the last tick that may have written undo records, or zero once a later tick has found that nobody needs them. The
-	// heaps remove such records only as part of a write.
+	// undo is the end of the last tick that may have written undo records. It is reset to zero by the first tick after those records have
+	// become obsolete. The stores remove obsolete undo records only as part of a write.
 	undo log.Position
 }
 
-// noteReclaimable updates c.reclaimable. It must be called before the tick gets its version.
+// noteReclaimable updates c.reclaimable for the tick t. It must be called before the tick's snapshot of the database is taken.
 func (c *source) noteReclaimable(t *tick.Tick) {
 	c.reclaimable.retired = c.o.Columnar.Retired()
 	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Deferred != nil {

@@ -2,19 +2,20 @@ package maintain
 
 import "time"
 
-// A step rewrites each row of a view that its events touch, however many events touch that row. A fast view would take a burst of events in
-// many small steps, and write intermediate states that nobody reads. During such a load the steps that are expected to be slow
-// therefore linger, as a Kafka producer does, and then take all the waiting ticks together. The wait ends as soon as a reader finds a view
-// missing from its version, so it delays no subscriber and no statement.
+// A step rewrites each row of a view that its events touch, however many events touch that row. A fast view would take a burst of events
+// in many small steps, and write intermediate states that nobody reads. During a burst, the steps that are expected to be slow therefore
+// linger, as a Kafka producer does, and then process all waiting ticks together. The wait ends as soon as a query or a subscriber needs a
+// view that is not up to date, so it delays neither.
 
-// maxLinger bounds the wait. A longer time without ticks ends a load.
+// maxLinger is the longest time for which steps are delayed in order to merge more ticks. A pause of this length between ticks also ends
+// a burst.
 const maxLinger = 200 * time.Millisecond
 
-// burst describes the ticks that have followed each other without a break.
+// burst describes the current series of ticks that have followed each other within maxLinger. records counts their log records.
 type burst struct {
 	records  int64
 	lastTick time.Time
-	// ended exists while the steps linger, and is closed at the end of that wait.
+	// ended is nil unless steps are being delayed, and is closed at the end of that delay.
 	ended chan struct{}
 }
 
@@ -27,7 +28,8 @@ func (s *scheduler) linger(records int64) {
 	}
 	l.records += records
 	l.lastTick = now
-	// Lingering is pointless for SQL commits, which get steps of their own, and would delay the statement that waits for a backfill.
+	// Steps are not delayed after a SQL commit, because commits get steps of their own anyway. Nor are they delayed during a backfill,
+	// because a statement is waiting for it.
 	if s.mu.newest.hasCommits || len(s.mu.backfills) > 0 {
 		s.endLinger()
 		return
@@ -55,7 +57,7 @@ func (s *scheduler) timeLinger(ended, missed <-chan struct{}) {
 	s.startLingeringSteps()
 }
 
-// startLingeringSteps ends the lingering and starts the withheld steps at once. The caller holds the mutex.
+// startLingeringSteps immediately starts the steps that linger has delayed, if there are any. The caller holds the mutex.
 func (s *scheduler) startLingeringSteps() {
 	if s.mu.burst.ended != nil {
 		s.endLinger()
@@ -63,7 +65,8 @@ func (s *scheduler) startLingeringSteps() {
 	}
 }
 
-// endLinger lets the next dispatch begin the steps that linger. The caller holds the mutex.
+// endLinger ends the delay that linger has imposed on slow steps, so that the next call of dispatch starts them. The caller holds the
+// mutex.
 func (s *scheduler) endLinger() {
 	if l := &s.mu.burst; l.ended != nil {
 		close(l.ended)

@@ -21,7 +21,7 @@ import (
 // This file serves backups and the tools for a stopped server: it writes checkpoints on request, hard-links the stores' files as of a
 // checkpoint, and reads a version from stores that are not running.
 
-// Folders are the directories of the stores that a Runner drives.
+// Folders names one directory for each store: the tables, the views' rows, the column store, and the checkpoint of the views' circuits.
 type Folders struct{ Tables, Views, Columnar, Circuits string }
 
 // Checkpoint makes every store durable at the newest Position.
@@ -29,10 +29,11 @@ func (r *Views) Checkpoint(ctx context.Context) error {
 	return r.waitUnlessStalled(ctx, func(ctx context.Context) error { return r.requestCheckpoint(ctx, nil) })
 }
 
-// Link writes a checkpoint and links the files of all stores into new folders. It returns the Position from which a
-// server that starts on those folders replays the log. All views are at that Position, as earlier releases expect.
+// Link writes a checkpoint and hard-links the files of all stores into the given directories. It returns the Position from which a server
+// that starts on those directories replays the log. All views are at that Position, as earlier releases expect.
 func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err error) {
-	// Ticks go on during this checkpoint. They wait for the second one, which then has little to write.
+	// Two checkpoints are written. Ticks go on during this first one. They must wait during the second one below, which then has little left
+	// to write.
 	if err := r.Checkpoint(ctx); err != nil {
 		return from, err
 	}
@@ -50,8 +51,8 @@ func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err er
 	return from, err
 }
 
-// StoredVersion returns the version that the stores of a stopped server hold, or nil unless all stores are at the log's
-// end. readCatalog must advance o.Catalog to the Position end.
+// StoredVersion returns a snapshot of the database from the stores of a stopped server. It returns nil unless all stores and the
+// checkpoint are at the log's end. readCatalog must advance o.Catalog to the Position that it is given.
 func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*version.Version, error) {
 	saved, err := checkpoint.FindNewest(o.FS, o.Dir)
 	end := o.Log.End()
@@ -84,9 +85,9 @@ func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*v
 	return v, errors.Join(err1, err2, err3)
 }
 
-// The first start after a restore ends a tick at each of the last restoredAppends appends, and before those once in
-// each of the last restoredSeconds seconds that had an append. The reason is that miracledb.as_of can read views only
-// at the ends of ticks.
+// Time-travel queries (miracledb.as_of) can read views only at the ends of ticks, so the first start after a restore replays the log in
+// small ticks. It ends a tick at each of the last restoredAppends appends. Before those, it ends a tick once in each second that had an
+// append, for up to restoredSeconds such seconds.
 const (
 	restoredAppends = 100
 	restoredSeconds = 600
@@ -109,15 +110,15 @@ func (o *options) findRestoredTickEnds(from log.Position) (cuts []log.Position) 
 			at, err = o.Log.PositionAt(t.Add(-1))
 		}
 		if err != nil {
-			break // the replay reports what cannot be read
+			break // The replay reports the error if it cannot read this part of the log.
 		}
 	}
 	return cuts
 }
 
-// SaveCheckpoint replaces the checkpoint with one at the newest Position. It fails if one of the views has not been computed,
-// because such a view still has its earlier rows. Recovery must be over. computed is a Position by which all the views had their
-// new rows: a replay computes a view later than in the tick of its definition.
+// SaveCheckpoint replaces the checkpoint with one at the newest Position. Recovery must be over. It fails if one of the given views has
+// not been computed, because such a view still has its earlier rows. The result computed is a Position by which all the given views had
+// their new rows. A replay may compute a view later than in the tick of its definition, so the definition's Position does not tell that.
 func (r *Views) SaveCheckpoint(ctx context.Context, views []delta.RelationID) (computed log.Position, err error) {
 	if r.o.WithoutViews {
 		return r.o.ReplayEnd, view.ErrWithoutViews

@@ -10,9 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views"
 )
 
-// A mirror is a copy of a view's rows by column, for the analytical engine (see package viewstore). A query fills it in turns, between the
-// view's steps. The query waits for each turn about as long as it would run without the mirror: minTurnWait, plus turnWaitPerRow for each
-// row of the view.
+// A mirror is a columnar copy of a view's rows for DuckDB, the analytical engine (see package viewstore). A query that needs the mirror
+// builds it in turns, between the view's steps. The query waits for each turn about as long as it would take to run without the mirror:
+// minTurnWait, plus turnWaitPerRow for each row of the view.
 const (
 	minTurnWait    = time.Second
 	turnWaitPerRow = time.Microsecond
@@ -20,8 +20,8 @@ const (
 
 var errBusy = errors.New("the view is too busy to fill its mirror")
 
-// Mirror fills the mirror of a view. It returns when the view's next version has the mirror, when filling has failed, or when the view is
-// too busy to continue; none of these is an error. The next call continues unfinished work.
+// Mirror builds the columnar copy (the mirror) of a view. It returns when the view's next snapshot has the mirror, when building has
+// failed, or when the view is too busy to continue. None of these is an error. The next call continues unfinished work.
 func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	current, err := r.o.Versions.AcquireFor(ctx, views.Need{Views: []delta.RelationID{id}})
 	if err != nil {
@@ -54,8 +54,8 @@ func (r *Views) Mirror(ctx context.Context, id delta.RelationID) error {
 	return nil
 }
 
-// holdCurrent returns a reference to the newest version that shows the view's rows as they are stored at present, or nil if there is none.
-// The caller has claimed the task, so no step changes the rows meanwhile.
+// holdCurrent returns a reference to the newest snapshot of the database that shows the view's rows as they are stored at present, or nil
+// if there is none. The caller has exclusive use of the task (claim), so no step changes the rows meanwhile.
 func (k *task) holdCurrent() versionRef {
 	s := k.s
 	s.mu.Lock()

@@ -14,25 +14,31 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file applies backpressure. Ticks wait in a short queue for the source, the goroutine that passes them on to the views, and their
-// changes then wait in the changes.Buffer for the views. When the queue is full the applier waits, and when the Buffer is full the source
-// waits, so a burst stays in the log. The source waits only briefly, and not at all once a client is waiting for it. The Buffer then spills
-// to disk. A slow view holds up the others for longer only when the spilled changes have reached maxBacklog, or the Buffer's memory is far
-// over its budget.
+// This file applies backpressure in two stages, so that a burst of appends stays in the log instead of filling memory:
+//
+//   - The applier, which turns appends into ticks, puts them into a short queue (Send), and waits while that queue is full.
+//   - The source, the goroutine that takes ticks from the queue, puts their changes into the changes.Buffer for the views. It waits while
+//     the Buffer is over its memory budget (awaitsRoom).
+//
+// The source waits only briefly, and not at all once a client is waiting for it. The Buffer then spills to disk. A slow view holds up the
+// other views for longer only if the spilled changes have reached maxBacklog, or if the Buffer's memory is far over its budget.
 const (
-	// queuedTicks is the usual length of the queue, and maxTicks its length while the source is blocked.
+	// queuedTicks is the usual limit on the queue's length. maxTicks is the limit while no tick is taken from the queue and a client is
+	// waiting.
 	queuedTicks = 64
 	maxTicks    = 1 << 16
-	// maxBacklog bounds the changes that wait for views on disk.
+	// maxBacklog limits the size of the changes that have spilled to disk because views have yet to process them.
 	maxBacklog = 4 * limit.GiB
-	// maxWriterWait is how long a blocked source keeps a statement waiting, and maxRoomWait how long the source waits for the views.
+	// maxWriterWait is how long a full queue that makes no progress keeps a statement waiting, before the queue grows. maxRoomWait is how
+	// long the next tick waits for the views to free buffered changes, before it goes ahead and the changes spill to disk.
 	maxWriterWait = 250 * time.Millisecond
 	maxRoomWait   = time.Second
-	// fullBacklogTimeout is how long the source waits on a full backlog before it stops a view whose step has run for StallTimeout.
+	// fullBacklogTimeout is how long ticks wait for a full backlog of changes to shrink. After that, a view whose step has run for
+	// watchdog.StallTimeout is stopped.
 	fullBacklogTimeout = 10 * time.Second
-	// stopTimeout is how long the queue and the views may each delay a stop.
+	// stopTimeout is how long a full queue, and views that are behind, may each delay a shutdown.
 	stopTimeout = time.Second
-	// queuePoll is how often the applier or the source, while it waits for room, checks whether a client is waiting for it.
+	// queuePoll is how often a goroutine that is held up by backpressure checks whether a client is waiting for it.
 	queuePoll = 2 * time.Millisecond
 )
 
@@ -42,14 +48,15 @@ const (
 	columnOverhead = 512
 )
 
-// queue has the ticks between the applier and the source.
+// queue carries ticks from the applier, which reads the log, to the source, the goroutine that passes them on to the views.
 type queue struct {
 	ticks chan *tick.Tick
 	bytes atomic.Int64
-	// taken is signaled when the source takes a tick. lastProgress is when that last happened, or when a tick last entered the empty queue.
+	// taken is signaled when a tick is removed from the queue. lastProgress is when that last happened, or when a tick last entered the empty
+	// queue.
 	taken        chan struct{}
 	lastProgress atomic.Pointer[time.Time]
-	// awaited is the function that was last passed to Send.
+	// awaited reports whether a client is waiting for the log to be applied. It is the function that was last passed to Send.
 	awaited atomic.Pointer[func() bool]
 	// stopping is the time of BeginStop, or nil. isDiscarding is set once Send has discarded a tick.
 	stopping     atomic.Pointer[time.Time]
@@ -60,7 +67,8 @@ func newQueue() queue {
 	return queue{ticks: make(chan *tick.Tick, maxTicks), taken: make(chan struct{}, 1)}
 }
 
-// Send queues a tick. awaited reports whether somebody waits for the applier, which calls Send.
+// Send queues a tick for the views, and waits while the queue is full. The applier, which reads the log, calls it. The function awaited
+// reports whether a client is waiting for the applier.
 func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) error {
 	q, size := &r.queue, tickBytes(t)
 	q.awaited.Store(&awaited)
@@ -85,12 +93,15 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 	return nil
 }
 
-// hasRoom reports whether the queue accepts a tick of the given size. While no tick is taken from it and a statement is waiting, the queue
-// grows beyond its usual length, so that statements can still free a full disk or drop a slow view.
+// hasRoom reports whether the queue accepts the tick t, whose changes take size bytes. If no tick has been taken from the queue for a
+// while and a statement is waiting, the queue grows beyond its usual length. Statements can thus still free a full disk or drop a slow
+// view.
 func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	q := &r.queue
 	length, bytes := len(q.ticks), q.bytes.Load()+size
-	isMergedReplay := !r.o.ReplayEnd.Less(t.To) && t.Merged // The size of the next such tick depends on the memory that the latest steps used.
+	// In a replay, a tick that merges several appends normally waits for an empty queue, because the size of the next such tick depends on
+	// the memory that the latest steps used.
+	isMergedReplay := !r.o.ReplayEnd.Less(t.To) && t.Merged
 	fitsUsualLimits := length < queuedTicks && bytes <= r.o.QueueBytes()
 	if length == 0 || fitsUsualLimits && !isMergedReplay {
 		return true
@@ -103,8 +114,8 @@ func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	return isSourceBlocked && r.isAwaited()
 }
 
-// isAwaited reports whether a client is waiting for the applier. During the replay, it reports instead whether the start has waited for the
-// views for longer than RecoveryPatience.
+// isAwaited reports whether a client is waiting for the log to be applied. During the replay at startup, it reports instead whether the
+// server has waited for the views for longer than Options.RecoveryPatience.
 func (r *Views) isAwaited() bool {
 	awaited := r.queue.awaited.Load()
 	if r.source.isReplaying.Load() {
@@ -113,7 +124,7 @@ func (r *Views) isAwaited() bool {
 	return awaited != nil && (*awaited)()
 }
 
-// noteTaken records that the source has received a tick from the queue, and wakes Send.
+// noteTaken records that the tick t has been removed from the queue, and wakes Send if that is waiting for room.
 func (q *queue) noteTaken(t *tick.Tick) {
 	q.bytes.Add(-tickBytes(t))
 	q.lastProgress.Store(new(time.Now()))
@@ -138,7 +149,8 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 		c.bufferFullSince = time.Now()
 	}
 	waited := time.Since(c.bufferFullSince)
-	if full && waited > fullBacklogTimeout && !c.isReplaying.Load() { // a replay stops no view
+	// No view is stopped during a replay, however slow it is.
+	if full && waited > fullBacklogTimeout && !c.isReplaying.Load() {
 		r.o.Watch.Interrupt(watchdog.StallTimeout, watchdog.ErrBlocking)
 	}
 	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
@@ -148,12 +160,14 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	return freed
 }
 
-// NeedsBackpressure reports whether the producers of a table or stream must wait for it, so that it holds up no other relation while it is behind.
+// NeedsBackpressure reports whether the producers of a table or stream must wait because applying its changes has fallen behind. Making
+// only those producers wait keeps the relation from holding up the others.
 func (r *Views) NeedsBackpressure(id delta.RelationID) bool {
 	return r.source.columns.NeedsBackpressure(id)
 }
 
-// FindAwaited returns the column store's background jobs of the written relations, and of those that some catalog records concern.
+// FindAwaited returns the column store's background jobs that a commit must wait for: the jobs of the relations in written, and of the
+// relations that the given catalog records concern.
 func (r *Views) FindAwaited(records []*catalog.Record, written []delta.RelationID) []*workers.Job {
 	return r.source.columns.FindAwaited(records, written)
 }

@@ -17,15 +17,16 @@ import (
 //  2. It suspends views, which also moves small states to disk and closes their stores of evicted state.
 //  3. If suspending cannot free enough, it stops one view (chooseVictim).
 
-// memoryWaitTimeout is how long a step that lacks memory waits for other steps before it considers overdrawing the pool.
+// memoryWaitTimeout is how long a step that lacks memory waits for other steps to free some, before it considers exceeding the pool's
+// limit.
 const memoryWaitTimeout = 3 * time.Second
 
-// A view whose state is at most 1/smallShare of the pool is not stopped while a larger view keeps running.
+// A view whose state is at most 1/smallShare of the memory pool is not stopped for lack of memory while a larger view keeps running.
 const smallShare = 64
 
-// FitState evicts state to disk until the state in memory fits into the pool, and stops the views that chooseVictim selects if that fails.
-// Once the pool is half full, it also evicts in advance to make room for the next steps. A caller whose step is expected to be quick
-// (not isSlow) does that only if it has the most evictable state itself.
+// FitState evicts state to disk until the state of all views fits into the memory pool. If that fails, it stops the views that
+// chooseVictim selects. Once the pool is half full, it also evicts in advance, to make room for the next steps. If isSlow is false, the
+// caller's step is expected to be quick, and it evicts in advance only if its own view has the most evictable state.
 func (k *task) FitState(isSlow bool) {
 	pool, s := k.s.o.Memory, k.s
 	if pool == nil {
@@ -38,7 +39,8 @@ func (k *task) FitState(isSlow bool) {
 		}
 	}
 	for pool.Used() > pool.MaxState() {
-		all := s.o.SharedMemory() // backfills are not counted, because they check their own memory
+		// all is the size of the shared cache plus the state of all views. Backfills publish no size, because they check their own memory.
+		all := s.o.SharedMemory()
 		for _, other := range *s.tasks.Load() {
 			all += limit.Bytes(other.Memory.State.Load())
 		}
@@ -48,7 +50,8 @@ func (k *task) FitState(isSlow bool) {
 		if s.evictLargest(k) {
 			continue
 		}
-		// The state of a task that is in a step is out of reach. That task calls FitState itself afterwards, and may have state to evict then.
+		// The state of a task that is running a step cannot be moved from here. That task calls FitState itself after its step, and may have
+		// state to evict then.
 		if list := s.findSuspendable(all - pool.MaxState()); list != nil {
 			if !s.suspendFirst(list, k) {
 				return
@@ -62,13 +65,15 @@ func (k *task) FitState(isSlow bool) {
 	}
 }
 
-// isHalfFull reports whether the views use half of the memory that the shared cache leaves them. If that cache counted as used, an eviction
-// would move little more than half as much, and each one adds a sorted run that the store must search and merge.
+// isHalfFull reports whether the views use more than half of the memory pool, not counting the cache of evicted state on either side. If
+// that cache counted as used, evictions would begin sooner and move little more than half as much each. That is costly, because each
+// eviction adds a sorted run that the on-disk store must search and merge.
 func (s *scheduler) isHalfFull() bool {
 	return s.o.Memory.Used() > (s.o.Memory.Size+s.o.SharedMemory())/2
 }
 
-// isMemoryShort reports whether the running steps have taken much of the memory. The caller holds the mutex, as for estimateBuffers.
+// isMemoryShort reports whether the memory pool is busy, or the buffers of the running steps exceed a third of its size. The caller holds
+// the mutex, as for estimateBuffers.
 func (s *scheduler) isMemoryShort() bool {
 	var buffers limit.Bytes
 	for _, t := range s.mu.running {
@@ -77,8 +82,9 @@ func (s *scheduler) isMemoryShort() bool {
 	return s.o.Memory.Busy() || buffers > s.o.Memory.Limit()/3
 }
 
-// estimateBuffers estimates a slow step's memory outside the pool as four times its input: the input itself, and the output as columns, as
-// encoded rows and in the heap's batch. The input counts up to QueueBytes, because a larger one passes in pieces.
+// estimateBuffers estimates the memory that a slow step uses outside the memory pool, as four times the size of its input. One copy is
+// the input itself, and three are the output: as Arrow columns, as encoded rows and in the write batch. The input counts only up to
+// QueueBytes, because a larger input is processed in pieces.
 func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	const copies = 4
 	if !next.Slow {
@@ -91,8 +97,8 @@ func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	return limit.Bytes(copies * min(input, s.o.QueueBytes()))
 }
 
-// withTask takes exclusive use of the task k, calls do and gives the task back. It reports false without calling do if k is in use. self is
-// the caller's own task, which the caller has already, or nil.
+// withTask takes exclusive use of the task k, calls the function do, and gives the task back. If k is in use, it returns false without
+// calling do. self is a task of which the caller already has exclusive use, or nil.
 func (s *scheduler) withTask(k, self *task, do func()) bool {
 	if k != self {
 		if !s.tryClaim(k) {
@@ -123,8 +129,9 @@ func (s *scheduler) byEvictable() []*task {
 	return list
 }
 
-// findSuspendable returns the tasks whose suspension frees memory, the largest first. It returns nil unless excess is positive and the tasks
-// together can free that much, because a view that must stop anyway should not send all others to disk.
+// findSuspendable returns the tasks that would free memory if their views were suspended, which moves all their state to disk. The
+// largest comes first. It returns nil unless excess is positive and the tasks together can free that much, because there is no point in
+// sending all views to disk if one must be stopped anyway.
 func (s *scheduler) findSuspendable(excess limit.Bytes) []*task {
 	if excess <= 0 {
 		return nil
@@ -136,7 +143,8 @@ func (s *scheduler) findSuspendable(excess limit.Bytes) []*task {
 	return list
 }
 
-// suspendFirst suspends the first of some tasks that is not in use, and reports whether there was one.
+// suspendFirst moves all state of one view to disk (Task.Suspend). It chooses the first task in list that is not in use, and reports
+// whether there was one.
 func (s *scheduler) suspendFirst(list []*task, self *task) bool {
 	return slices.ContainsFunc(list, func(k *task) bool { return s.withTask(k, self, k.Suspend) })
 }
@@ -152,7 +160,8 @@ func (s *scheduler) evictLargest(self *task) bool {
 	return slices.ContainsFunc(s.byEvictable(), func(k *task) bool { return s.withTask(k, self, k.Evict) })
 }
 
-// EvictIdle evicts or suspends one view that is not in use, and reports whether there was one. It implements view.Neighbours.
+// EvictIdle moves the state of one view that is not in use to disk, and reports whether there was such a view. It implements
+// view.Neighbours.
 func (s *scheduler) EvictIdle() bool {
 	if s.evictLargest(nil) {
 		return true
@@ -173,11 +182,11 @@ func (s *scheduler) NeedsRoom() bool {
 	return s.o.Memory.Used()+3*limit.Bytes(work) > s.o.Memory.Size
 }
 
-// chooseVictim returns the view to stop because the state of all views, whose total size is all, is too large. It
-// returns nil when no view should be stopped. It prefers the largest view that can be computed again.
+// chooseVictim returns the task of the view to stop because the state of all views does not fit into memory, or nil if no view should be
+// stopped. The parameter all is the total size of that state. It prefers the largest view that can be computed again.
 //
-// A view that is marked as Spared may be impossible to compute again, so it may use the whole pool. It is never stopped for the state that it
-// was loaded with: starting the server with too small a budget must not destroy it.
+// A view that is marked as Spared may be impossible to compute again, so it may use the whole pool. It is stopped only if its state has
+// grown since it was loaded from a checkpoint, because starting the server with too little memory must not destroy it.
 func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 	pool := s.o.Memory
 	largest := slices.Clone(*s.tasks.Load())
@@ -186,7 +195,7 @@ func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 		sizes[k] = limit.Bytes(k.Memory.State.Load())
 	}
 	slices.SortStableFunc(largest, func(a, b *task) int { return cmp.Compare(sizes[b], sizes[a]) })
-	var last *task // the Spared view that is stopped if no other can be
+	var last *task // last is the view to stop if no view that can be computed again qualifies.
 	for _, k := range largest {
 		state, loaded := sizes[k], limit.Bytes(k.Memory.Loaded.Load())
 		isLarge := state > pool.Size/smallShare
@@ -202,8 +211,9 @@ func (s *scheduler) chooseVictim(all limit.Bytes) *task {
 	return last
 }
 
-// AwaitOtherStep waits for up to memoryWaitTimeout until another step ends, which may free memory. It returns isLast at once if all other
-// steps are waiting too. inStep says that the caller is one of the running steps. It implements view.Neighbours.
+// AwaitOtherStep waits for up to memoryWaitTimeout until another step ends, which may free memory. If all other steps are waiting for
+// memory too, it returns at once with isLast set. inStep is true if the caller is itself one of the running steps. It implements
+// view.Neighbours.
 func (s *scheduler) AwaitOtherStep(ctx context.Context, inStep bool) (ended, isLast bool) {
 	own := 0
 	if inStep {

@@ -27,17 +27,17 @@ func (r *Views) runInSource(ctx context.Context, request func(running context.Co
 	}
 }
 
-// firstCatchUpTimeout is how long runWhenCaughtUp first keeps the ticks waiting.
+// firstCatchUpTimeout is how long runWhenCaughtUp holds back new ticks in its first attempt to let all views catch up.
 const firstCatchUpTimeout = 100 * time.Millisecond
 
-// runWhenCaughtUp runs a request as runInSource does, but only when all views have taken the newest tick. Ticks must wait for that, so
-// runWhenCaughtUp first lets slow views catch up without holding the ticks back. If they have fallen behind again, it retries with twice the
-// time limit.
+// runWhenCaughtUp runs request between two ticks, at a moment when all views have processed the newest tick. New ticks are held back
+// while it waits for that moment, so it first lets slow views catch up without holding ticks back. If the views then do not catch up
+// within a time limit, it starts over with twice the limit.
 func (r *Views) runWhenCaughtUp(ctx context.Context, request func() error) error {
 	s := r.o.scheduler
 	ran := false
 	for timeLimit := firstCatchUpTimeout; ; timeLimit *= 2 {
-		// The version is acquired only to wait until all views have reached the newest published tick.
+		// The snapshot is acquired only in order to wait until all views have reached the newest published tick.
 		complete, err := r.o.Versions.Acquire(ctx, r.Published())
 		if err != nil {
 			return err
@@ -57,18 +57,19 @@ func (r *Views) runWhenCaughtUp(ctx context.Context, request func() error) error
 	}
 }
 
-// runWhenCaughtUpUnlessStalled is runWhenCaughtUp with the limits of waitUnlessStalled.
+// runWhenCaughtUpUnlessStalled is runWhenCaughtUp, but fails instead of waiting indefinitely for a stalled view: see waitUnlessStalled.
 func (r *Views) runWhenCaughtUpUnlessStalled(ctx context.Context, request func() error) error {
 	return r.waitUnlessStalled(ctx, func(ctx context.Context) error { return r.runWhenCaughtUp(ctx, request) })
 }
 
-// waitUnlessStalled calls wait, which needs all views at one Position, as a backup does. It fails when one view's step has run for
-// StallTimeout, and when the server runs without views.
+// waitUnlessStalled calls the function wait, which blocks until all views are at one Position, as a backup needs. It fails if a step of
+// any view has run for watchdog.StallTimeout, and if the server runs with --without-views.
 func (r *Views) waitUnlessStalled(ctx context.Context, wait func(context.Context) error) error {
 	if r.o.WithoutViews {
 		return errs.New(errs.Unavailable, "the server runs with --without-views, so its views are behind its tables").WithHint("Start it without that flag first.")
 	}
-	if r.Recovering() { // the stores are at different Positions
+	// During recovery the stores are at different Positions, so recovery must end first.
+	if r.Recovering() {
 		select {
 		case <-r.recovered:
 		case <-r.stopped:

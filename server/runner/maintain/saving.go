@@ -16,27 +16,31 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint saves the state of every circuit at one Position, so that a restart replays the log only from there. It is written
-// in up to four phases, of which the first two are only for large states. Ticks go on meanwhile, unless the source, the goroutine that
-// applies them, has to wait for the checkpoint itself (completeCheckpoint).
+// A checkpoint saves the state of every circuit at one Position, so that a restart replays the log only from there. The source, the
+// goroutine that applies the ticks, drives it through up to four phases (beginCheckpoint, continueCheckpoint, endCheckpoint). The first
+// two phases are only for large states. Ticks go on meanwhile, unless the source itself has to wait for the checkpoint
+// (completeCheckpoint).
 //
 //  1. Each view lists its partitioned operators, which hold most of any large state.
 //  2. A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
-//  3. The source chooses the checkpoint's Position. When a view reaches it, it serializes the state that the images lack, and waits for no sync.
+//  3. The source chooses the checkpoint's Position. When a view reaches it, the view writes the state that the images lack, without a sync.
 //  4. A goroutine flushes the stores, syncs the files, and writes the manifest.
 //
-// A view whose state has not changed gets a link to its last file. The stores may be past that Position when they are flushed. A replay allows for
-// that, because each store also flushes when it is full.
+// For a view whose state has not changed, the checkpoint links to the view's previous file. The stores may be past the checkpoint's
+// Position when they are flushed. A replay must handle that in any case, because each store also flushes by itself when its memory is
+// full.
 
-// checkpointPauseFactor limits the cost of checkpoints. After one ends, this multiple of its working time must pass before the length of the replay
-// can trigger the next. Time spent waiting for a view that is behind does not count as work.
+// checkpointPauseFactor limits the share of time that checkpoints take. After a checkpoint, this multiple of its working time must pass
+// before the amount of unsaved work can trigger the next one. Time spent waiting for a view that is behind does not count as working
+// time.
 const checkpointPauseFactor = 10
 
-// maxUnsavedStepTime triggers a checkpoint when a restart would need this long for the steps since the last one, however few records they had.
+// maxUnsavedStepTime triggers a checkpoint when a restart would need this long to repeat the steps since the last checkpoint, however few
+// records those steps had.
 const maxUnsavedStepTime = 2 * time.Second
 
-// estimateReplay returns how long a restart would need to repeat a step. State on disk is several times as slow then, because the cache
-// and the filter of keys begin empty.
+// estimateReplay returns how long a restart would need to repeat a step that took the given time. A view with state on disk is several
+// times as slow after a restart, because the block cache and the key filter start empty.
 func estimateReplay(step time.Duration, hasStateOnDisk bool) time.Duration {
 	const coldFactor = 5
 	if hasStateOnDisk {
@@ -45,33 +49,36 @@ func estimateReplay(step time.Duration, hasStateOnDisk bool) time.Duration {
 	return step
 }
 
-// quietPause is how long no record must have arrived for a checkpoint to cut short the checkpointPauseFactor. Otherwise a crash long after a load
-// would repeat much of that load. Such a checkpoint is expected to cost less than the steps that it saves.
+// quietPause is how long no record must have arrived before a checkpoint may begin earlier than checkpointPauseFactor allows. Without
+// this exception, a crash long after a bulk load would repeat much of that load. The early checkpoint is written only if it is expected
+// to take less time than repeating the steps would.
 const quietPause = 500 * time.Millisecond
 
 // maxImageLag is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
 const maxImageLag = 200_000
 
-// checkpoints is what the source knows of the checkpoints.
+// checkpoints is the state with which the source, the goroutine that applies the ticks, decides on and drives checkpoints.
 type checkpoints struct {
-	// at is the Position of the newest checkpoint, or that of the start. newest may be nil.
+	// at is the Position of the last checkpoint that this run has completed, or else the Position at which the replay began. newest is the
+	// newest checkpoint on disk, or nil.
 	at      log.Position
 	newest  *checkpoint.Checkpoint
 	history historyStarts
 	// inProgress is the checkpoint that is being written, or nil.
 	inProgress *checkpointRun
-	// workTime is the working time of the last checkpoint, and ended is when that ended.
+	// workTime is the time that was spent working on the last checkpoint, and ended is when that checkpoint ended.
 	workTime time.Duration
 	ended    time.Time
-	// lastRecord is when the source last took a tick with records, or waited for room to take one.
+	// lastRecord is the last time at which a tick with records was applied, or at which ticks were held up by backpressure.
 	lastRecord time.Time
-	// isWanted asks for a checkpoint to begin, and requests wait for the next checkpoint that begins. isRequired says that a checkpoint must be
-	// written before the next version is published.
+	// isWanted is set if a checkpoint should begin soon. isRequired is set if a checkpoint must be completed before the next snapshot is
+	// published to queries. requests has the callers that wait for the next checkpoint that begins.
 	isWanted, isRequired bool
 	requests             []checkpointRequest
 }
 
-// checkpointRequest waits for a checkpoint. inspect, unless it is nil, is called with each task at the checkpoint's Position.
+// checkpointRequest represents a caller that waits for a checkpoint, whose result is sent to done. inspect, unless it is nil, is called
+// with each task at the checkpoint's Position.
 type checkpointRequest struct {
 	inspect func(*task)
 	done    chan<- error
@@ -98,15 +105,16 @@ const (
 type checkpointRun struct {
 	o        *options
 	requests []checkpointRequest
-	// writer is nil if the newest checkpoint already has this Position. Overwriting that checkpoint could leave none after a crash.
-	// reached is that existing checkpoint if a replay has just arrived at its Position. The stores must then still be flushed.
+	// writer is nil if the checkpoint's Position is that of the newest existing checkpoint, or if nothing has been applied since startup.
+	// Overwriting the existing checkpoint could leave none after a crash. reached is the existing checkpoint if a replay has just arrived at
+	// its Position, and nil otherwise. In that case the stores must still be flushed.
 	writer  *checkpoint.Writer
 	reached *checkpoint.Checkpoint
 	// at is the Position at which the checkpoint saves all views. catalog and atTick are the catalog and the tick there.
 	catalog *catalog.Snapshot
 	at      log.Position
 	atTick  schedule.Tick
-	// columnJobs is the background work that brings the column store's tables and streams up to that Position.
+	// columnJobs is the background work that brings the column store's tables and streams up to the checkpoint's Position.
 	columnJobs []*workers.Job
 
 	phase phase
@@ -120,14 +128,15 @@ type checkpointRun struct {
 	mu struct {
 		sync.Mutex
 		err error
-		// workTime is the total time that they have spent on the checkpoint.
+		// workTime is the total time that the tasks and the background goroutines have spent on the checkpoint.
 		workTime time.Duration
 		// cleanups are called once the checkpoint is durable.
 		cleanups []func() error
 	}
 }
 
-// phaseEnded returns a channel that is closed when continueCheckpoint has work. It is nil without a checkpoint.
+// phaseEnded returns a channel that is closed when the current phase of the checkpoint has ended, so that continueCheckpoint must be
+// called. It returns nil if no checkpoint is in progress.
 func (k *checkpoints) phaseEnded() <-chan struct{} {
 	if k.inProgress == nil {
 		return nil
@@ -160,9 +169,9 @@ func (c *source) isCheckpointDue() bool {
 	return isLong && k.isAffordable(time.Now(), steps)
 }
 
-// isAffordable reports whether a checkpoint is worth its cost at the time now. steps is how long a restart would need to repeat the views'
-// work. Either the pause after the last checkpoint must be over, or the log must be quiet and steps must exceed what the last checkpoint
-// cost.
+// isAffordable reports whether a checkpoint is worth its cost at the time now. The parameter steps is how long a restart would need to
+// repeat the views' unsaved work. A checkpoint is worth it once the pause after the last one (checkpointPauseFactor) is over. It is also
+// worth it if no records are arriving and repeating the work would take longer than the last checkpoint did.
 func (k *checkpoints) isAffordable(now time.Time, steps time.Duration) bool {
 	if now.Sub(k.ended) > checkpointPauseFactor*k.workTime {
 		return true
@@ -176,8 +185,8 @@ func (o *options) resetUnsaved() {
 	o.unsavedSteps.Store(0)
 }
 
-// checkpoint saves the state of every circuit at the source's Position, and so waits for all views. When it returns, every store is durable
-// at or after that Position, so the next replay needs nothing older.
+// checkpoint saves the state of every circuit at the Position of the last applied tick, and so waits for all views to get there. When it
+// returns, every store is durable at or after that Position, so the next replay needs nothing older.
 func (c *source) checkpoint() error {
 	if err := c.completeCheckpoint(); err != nil {
 		return err
@@ -188,12 +197,13 @@ func (c *source) checkpoint() error {
 	return c.completeCheckpoint()
 }
 
-// completeCheckpoint runs the checkpoint in progress, if any, to its end. The source takes no ticks meanwhile.
+// completeCheckpoint runs the checkpoint in progress, if any, to its end. No ticks are applied meanwhile.
 func (c *source) completeCheckpoint() (err error) {
 	s := c.o.scheduler
 	for err == nil && c.checkpoints.inProgress != nil {
 		var interrupted, stopping <-chan struct{}
-		if c.checkpoints.inProgress.cancel == nil && !c.isClosed { // the phase waits for the views
+		// A phase without a goroutine of its own waits for the views' steps. It would never end if those have stopped, so that ends the wait.
+		if c.checkpoints.inProgress.cancel == nil && !c.isClosed {
 			interrupted, stopping = s.ctx.Done(), c.o.Stopping.Done()
 		}
 		select {
@@ -208,9 +218,9 @@ func (c *source) completeCheckpoint() (err error) {
 	return err
 }
 
-// awaitSaved waits for a checkpoint before a tick in which rows expire on the leader's order, if a replay would have to compute a view from
-// those rows. A replay outside a cluster waits too, as soon as no store is ahead, because it may be interrupted and has no other member to
-// copy the view from.
+// awaitSaved writes a checkpoint before the tick t if t expires input rows of a view whose definition is in no checkpoint yet. A later
+// replay would otherwise have to compute that view from rows that are gone. During a replay it does so only outside a cluster, and only
+// once no store is ahead. Such a replay may itself be interrupted, and has no other member from which to copy the view.
 func (c *source) awaitSaved(t *tick.Tick) error {
 	areStoresAligned := !c.pos.Less(c.o.StoresAlignedAt) && !c.pos.Less(c.o.TablesAt)
 	maySave := c.o.ReplayEnd.Less(t.To) || !c.o.Replicated && areStoresAligned
@@ -234,7 +244,7 @@ func (s *scheduler) readsUnsaved(relations map[delta.RelationID]int64) bool {
 	return false
 }
 
-// beginCheckpoint starts the first phase. No checkpoint may be in progress.
+// beginCheckpoint starts a checkpoint, which continueCheckpoint then takes through its phases. No other checkpoint may be in progress.
 func (c *source) beginCheckpoint() error {
 	k := &c.checkpoints
 	k.isWanted = false
@@ -254,7 +264,8 @@ func (c *source) beginCheckpoint() error {
 	}
 	switch {
 	case s.mu.err != nil:
-		s.atTick = ^schedule.Tick(0) // the highest tick, so that endCheckpoint lets the inputs of all views expire again
+		// With the highest possible tick, endCheckpoint treats all definitions as saved, and so lets the inputs of all views expire again.
+		s.atTick = ^schedule.Tick(0)
 		return c.endCheckpoint()
 	case s.writer != nil && c.o.scheduler.gainsFromImages():
 		s.done, _ = c.visit(func(k *task) { k.NameOperators(s.writer) })
@@ -264,9 +275,9 @@ func (c *source) beginCheckpoint() error {
 	return nil
 }
 
-// gainsFromImages reports whether it is worth storing images, which are copies of the partitions of large operators, before the
-// checkpoint's Position is chosen. It is if a view with partitioned state is near the newest tick. The images of a view that is far behind
-// would be outdated by then, and its readers wait anyway.
+// gainsFromImages reports whether it is worth saving copies (images) of the partitions of large operators in the background, before the
+// checkpoint's Position is chosen. That is so if a view with partitioned state is near the newest tick. The images of a view that is far
+// behind would be outdated when it reaches that Position, and the queries of such a view have to wait anyway.
 func (s *scheduler) gainsFromImages() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -275,11 +286,12 @@ func (s *scheduler) gainsFromImages() bool {
 	})
 }
 
-// visit has each view's task call do when it reaches the source's Position. It returns a channel that is closed when all have done so, and
-// the tick at which they do it.
+// visit has each view's task call the function do when the task has reached the Position of the last applied tick. It returns a channel
+// that is closed when all tasks have done so, and the tick at which they do it.
 func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 	s := c.o.scheduler
-	if c.isClosed { // No step runs any more, so do is called here, and the channel is closed already.
+	// After the shutdown of the scheduler no step runs any more, so the function is called here, and the returned channel is already closed.
+	if c.isClosed {
 		for _, k := range c.closed {
 			do(k)
 		}
@@ -292,7 +304,7 @@ func (c *source) visit(do func(*task)) (<-chan struct{}, schedule.Tick) {
 	return v.done, v.tick
 }
 
-// start runs a phase in a goroutine.
+// start runs work, the body of the checkpoint's phase p, in a new goroutine, and closes s.done when it returns.
 func (s *checkpointRun) start(p phase, work func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -305,7 +317,7 @@ func (s *checkpointRun) start(p phase, work func(context.Context) error) {
 	}()
 }
 
-// noteWork records a piece of the checkpoint's work that has ended now.
+// noteWork adds the time since began to the checkpoint's working time, and records err if it is the checkpoint's first error.
 func (s *checkpointRun) noteWork(began time.Time, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -331,7 +343,8 @@ func (c *source) continueCheckpoint() error {
 	return nil
 }
 
-// beginSerializing starts the third phase: it fixes the checkpoint's Position, and has each view save its state there.
+// beginSerializing starts the phase in which the views write their state. It sets the checkpoint's Position to that of the last applied
+// tick, and has each view save its state when it gets there.
 func (c *source) beginSerializing(s *checkpointRun) {
 	s.phase, s.cancel = serializing, nil
 	s.at, s.catalog, s.columnJobs = c.pos, c.catalog, c.columns.Background()
@@ -342,7 +355,7 @@ func (c *source) beginSerializing(s *checkpointRun) {
 	s.done, s.atTick = c.visit(s.saveView)
 }
 
-// saveView saves one view's state at the checkpoint's Position, in the third phase.
+// saveView saves the state of one view, which has reached the checkpoint's Position.
 func (s *checkpointRun) saveView(k *task) {
 	for _, r := range s.requests {
 		if r.inspect != nil {
@@ -359,8 +372,8 @@ func (s *checkpointRun) saveView(k *task) {
 
 // commit is the last phase, which makes the stores and then the checkpoint durable.
 func (s *checkpointRun) commit(ctx context.Context) (err error) {
-	// The mirrors, which are copies of views by column, come first. saveView has marked each as valid at the checkpoint's Position, and the
-	// next change of a mirror removes that mark.
+	// The columnar copies of views (mirrors) are flushed first. saveView has marked each as valid at the checkpoint's Position, and the next
+	// change of a mirror removes that mark, so the marks should reach the disk as early as possible.
 	s.o.Store.FlushMirrors()
 	if s.writer == nil && s.reached == nil {
 		return nil
@@ -385,8 +398,9 @@ func (s *checkpointRun) commit(ctx context.Context) (err error) {
 	return s.result.RemoveOthers(tick.ScratchName)
 }
 
-// endCheckpoint waits for the goroutine of the running phase. It then releases what a durable checkpoint no longer needs, or removes an
-// unfinished checkpoint. No task may still be working for the checkpoint.
+// endCheckpoint ends the checkpoint in progress, after waiting for the goroutine of its current phase. If the checkpoint is durable, it
+// releases the log records and files that are no longer needed. Otherwise it removes the unfinished checkpoint. No task may still be
+// working for the checkpoint.
 func (c *source) endCheckpoint() error {
 	k := &c.checkpoints
 	s := k.inProgress
@@ -396,12 +410,14 @@ func (c *source) endCheckpoint() error {
 	}
 	k.inProgress = nil
 	k.ended, k.workTime = time.Now(), s.mu.workTime
-	c.o.scheduler.noteSavedThrough(s.atTick) // even after a failure, or a full disk would keep rows from expiring
+	// The views' inputs may expire again even if the checkpoint has failed. Otherwise a full disk would keep rows from expiring.
+	c.o.scheduler.noteSavedThrough(s.atTick)
 	if s.writer != nil {
 		s.writer.Close()
 	}
 	err := s.mu.err
-	if err != nil { // Wait for more work before the next attempt, or a full disk would cause a loop of failing checkpoints.
+	// After a failure, the next attempt waits for more unsaved work. Otherwise a full disk would cause a loop of failing checkpoints.
+	if err != nil {
 		c.o.resetUnsaved()
 	}
 	if s.result != nil {
@@ -418,13 +434,14 @@ func (c *source) endCheckpoint() error {
 	for _, r := range s.requests {
 		r.done <- result
 	}
-	// Clear the references to avoid a leak: a dropped view references its last checkpoint, which would reference the circuits of the checkpoint
-	// before, and so on without end.
+	// The references are cleared to avoid a leak. A dropped view references its last checkpoint, which would reference the circuits of the
+	// checkpoint before it, and so on without end.
 	s.writer, s.reached, s.result, s.mu.cleanups = nil, nil, nil, nil
 	return err
 }
 
-// noteSavedThrough calls noteSaved for each task whose newest definition, which no checkpoint had so far, is at or before the tick.
+// noteSavedThrough is called when a checkpoint at the given tick has ended. For each view whose newest definition is at or before that
+// tick, it clears the mark that keeps the view's input rows from expiring (noteSaved).
 func (s *scheduler) noteSavedThrough(tick schedule.Tick) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -454,8 +471,7 @@ func (r *Views) requestCheckpoint(ctx context.Context, inspect func(*task)) erro
 	}
 }
 
-// flushTables replaces the checkpoint under Options.WithoutViews: it flushes only the heap of tables and the column
-// store.
+// flushTables takes the place of a checkpoint under --without-views. It flushes only the tables' store and the column store.
 func (c *source) flushTables() error {
 	c.o.resetUnsaved()
 	return errors.Join(c.o.Tables.Flush(), c.o.Columnar.Flush())

@@ -15,25 +15,26 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The scheduler runs steps on worker goroutines. A step is slow if it is expected to be slow, and quick otherwise. Quick steps run one
-// after the other in one goroutine, because most take less time than waking another goroutine would. Slow steps run in parallel, one on
-// each core, or one at a time while memory is short. A step cannot be preempted, so once it has run for longer than the time slice of its
-// kind, it no longer counts against these limits, and the next step begins beside it.
+// The scheduler runs the views' steps on worker goroutines. It classifies each step in advance as slow or quick (isSlow). Quick steps run
+// one after the other in one goroutine, because most take less time than waking another goroutine would. Slow steps run in parallel, one
+// on each core, or one at a time while memory is short. A step cannot be preempted. Once it has run for longer than the time slice of its
+// kind, it therefore no longer counts against these limits, and the next step begins beside it.
 const (
 	quickTimeSlice = 5 * time.Millisecond
 	slowTimeSlice  = 100 * time.Millisecond
 	// lowMemoryTimeSlice replaces slowTimeSlice while the running steps have taken much of the memory.
 	lowMemoryTimeSlice = 2 * time.Second
-	// parallelRows is the number of rows from which a step is slow.
+	// parallelRows is the number of input rows from which a step counts as slow, and so may run in parallel with other steps.
 	parallelRows = 512
 )
 
-// scheduler runs the steps that a schedule.Schedule chooses. The source adds the ticks: see frames.go.
+// scheduler runs the steps that a schedule.Schedule chooses. The goroutine that applies the ticks adds them to the schedule: see
+// frames.go.
 type scheduler struct {
 	o *options
 	// tasks lists the tasks of the views and of the backfills, oldest first. The list is replaced, never changed.
 	tasks atomic.Pointer[[]*task]
-	// ctx ends the steps. Its cause is the first error that concerns all views.
+	// ctx is the context of all steps, and canceling it interrupts them. Its cause is the first error that concerns all views.
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	workers sync.WaitGroup
@@ -49,17 +50,19 @@ type scheduler struct {
 		burst  burst
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
-		// states has the State of each view after its last step. A version shares the map while statesShared is set.
+		// states has the State of each view after its last step. statesShared is set while a snapshot of the database references the same map,
+		// which must then be copied before a change.
 		states       map[delta.RelationID]*version.State
 		statesShared bool
 		running      []*step
 		backfills    []*task
 		// unsaved are the tasks whose newest definition is in no checkpoint yet.
 		unsaved map[*task]struct{}
-		// claims counts the tasks that some goroutine is using between two steps (tryClaim), and stepsAwaitingMemory the running steps that wait for
-		// memory.
+		// claims counts the tasks of which some goroutine has taken exclusive use between two steps (tryClaim). stepsAwaitingMemory counts the
+		// running steps that wait for memory.
 		claims, stepsAwaitingMemory int
-		// ended is closed when a step or a claim next ends. It exists only while somebody waits for it.
+		// ended is closed when the next step ends, or when a goroutine next gives up its exclusive use of a task. It is nil unless somebody is
+		// waiting for that.
 		ended chan struct{}
 		timer *time.Timer
 		// due is when the timer next calls dispatch, or zero if the timer is not set.
@@ -88,8 +91,8 @@ func (s *scheduler) isSlow(next schedule.Step[*task]) bool {
 	if needsFill := !k.Latest().Running && k.Latest().Broken == nil; needsFill {
 		return true
 	}
-	// When memory is short, any step of a view with much state counts as slow. A few rows can read or release much of that state, and steps
-	// that count as quick would begin one after another while they all wait for memory.
+	// When memory is short, any step of a view with a large or evicted state counts as slow, because even a few rows can read or release much
+	// of that state. If such steps counted as quick, more and more of them would begin while they all wait for memory.
 	if pool := s.o.Memory; pool.Busy() && (k.Memory.Evicted.Load() || limit.Bytes(k.Memory.State.Load()) > pool.Size/smallShare) {
 		return true
 	}
@@ -165,7 +168,8 @@ func (s *scheduler) setTimer(wait time.Duration) {
 	})
 }
 
-// work takes steps until none is left. A few workers then wait for more, because a new goroutine would first have to grow its stack.
+// work is the loop of a worker goroutine. It runs the step t and further steps until none is left. Up to one worker per core then waits
+// for more, because a new goroutine would first have to grow its stack.
 func (s *scheduler) work(t *step) {
 	for t != nil {
 		if t = s.finish(t, t.run(s.ctx)); t != nil {
@@ -192,7 +196,9 @@ func (s *scheduler) finish(t *step, err error) *step {
 	} else {
 		unused = s.complete(t)
 	}
-	t.Version = nil // Even a closed version references the unflushed rows of all relations, and an idle task keeps its step.
+	// The task keeps its step struct while it is idle. The pointer is cleared because even a closed snapshot references the unflushed rows of
+	// all relations.
+	t.Version = nil
 	s.noteEnded(t.planned.Task.Value)
 	wasSlow := t.IsSlow
 	next := s.beginNextStep()
@@ -212,8 +218,8 @@ func (s *scheduler) fail(err error) {
 	s.cancel(err)
 }
 
-// noteEnded is called when a step of a task, or a use of it between steps (a claim), has ended. It hands the task to the first waiting
-// caller of claim, and wakes the callers of nextEnd. The caller holds the mutex.
+// noteEnded is called when the task k becomes free, because its step has ended or a goroutine has called unclaim. It hands the task to
+// the first goroutine that waits for it in claim, and closes the channel that nextEnd has returned. The caller holds the mutex.
 func (s *scheduler) noteEnded(k *task) {
 	if len(k.claimants) > 0 && s.claimLocked(k) {
 		close(k.claimants[0])
@@ -225,7 +231,8 @@ func (s *scheduler) noteEnded(k *task) {
 	}
 }
 
-// nextEnd returns a channel that is closed when a step or a claim next ends. The caller holds the mutex.
+// nextEnd returns a channel that is closed when any task next becomes free, at the end of a step or in unclaim. The caller holds the
+// mutex.
 func (s *scheduler) nextEnd() <-chan struct{} {
 	if s.mu.ended == nil {
 		s.mu.ended = make(chan struct{})
@@ -233,7 +240,7 @@ func (s *scheduler) nextEnd() <-chan struct{} {
 	return s.mu.ended
 }
 
-// await waits until a condition holds, which is tested under the mutex.
+// await waits until the given condition is true. It tests the condition with the mutex held, at first and whenever a task becomes free.
 func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 	for {
 		s.mu.Lock()
@@ -264,7 +271,8 @@ func (s *scheduler) areViewsCaughtUp() bool {
 	return true
 }
 
-// tryClaim makes the caller the owner of a task that is between two steps, until unclaim.
+// tryClaim gives the caller exclusive use of the task k until unclaim, and reports whether it has done so. It fails if the task is in a
+// step or otherwise in use.
 func (s *scheduler) tryClaim(k *task) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -279,7 +287,7 @@ func (s *scheduler) claimLocked(k *task) bool {
 	return true
 }
 
-// claim waits until a task is between two steps, and makes the caller its owner until unclaim.
+// claim waits until the task k is between two steps, and gives the caller exclusive use of it until unclaim.
 func (s *scheduler) claim(ctx context.Context, k *task) error {
 	s.mu.Lock()
 	if s.claimLocked(k) {
@@ -327,7 +335,8 @@ func (s *scheduler) start() {
 	s.dispatch()
 }
 
-// stop interrupts the steps and waits for them. It reports whether all views have reached the newest tick undisturbed.
+// stop interrupts the running steps and waits for them to end. It reports whether all views have reached the newest tick, and no step was
+// interrupted or has failed.
 func (s *scheduler) stop() (isCaughtUp bool) {
 	s.mu.Lock()
 	s.mu.started = false
@@ -368,7 +377,7 @@ func (s *scheduler) Find(id delta.RelationID) *view.Task {
 	return nil
 }
 
-// sortTasks returns all tasks, each after those that it reads.
+// sortTasks returns all tasks, each after the tasks of the views that it reads.
 func (s *scheduler) sortTasks() []*task {
 	s.mu.Lock()
 	defer s.mu.Unlock()

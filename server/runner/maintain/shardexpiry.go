@@ -15,15 +15,16 @@ import (
 // rows to expire.
 const expirySteps = 32
 
-// findExpirableInShards reports up to which instant the rows of rel may expire, and whether an expiration is due. It extends
-// columnar.Store.Expirable to all shards. The leader does not have the rows of other shards, so it estimates their age from the times of the
-// log's appends.
+// findExpirableInShards returns the instant, in Unix microseconds and no later than until, up to which the rows of rel may expire. due is
+// true if an expiration should be ordered. It extends columnar.Store.Expirable to all shards. The leader does not have the rows of other
+// shards, so it estimates their age from the times of the log's appends.
 func (c *source) findExpirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
 	if c.o.Shard.Whole() || !c.catalog.Sharded(rel) {
 		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}
 	last := c.lastArrival(rel)
-	// Rows that arrived after the Position held are still needed, and any shard may have some.
+	// Some reader has read the relation only up to the Position held. The rows that arrived later must not expire, and any shard may have
+	// some.
 	if held := c.o.Columnar.Held(rel.ID); held.Less(last) {
 		read, err := c.o.Log.TimeOf(held)
 		if err != nil {
@@ -33,12 +34,12 @@ func (c *source) findExpirableInShards(rel *catalog.Relation, until int64, now t
 	}
 	until, due = c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	step := max(time.Second, rel.Retention/expirySteps).Microseconds()
-	ordered := c.cuts.expiredUntil[rel.ID] // the instant of the last order
+	ordered := c.cuts.expiredUntil[rel.ID] // The last order expired the rows up to this instant.
 	if due || until < ordered+step {
 		return until, due
 	}
-	// This shard has nothing to expire, but another may, until an order has passed the last write. The order must pass it by a margin,
-	// because the stores round the instant of an expiration down by a fraction of its age.
+	// This shard has nothing to expire, but another shard may, so orders continue until one has covered the time of the last write. The order
+	// must exceed that time by a margin, because the stores round the instant of an expiration down by a fraction of its age.
 	written, err := c.o.Log.TimeOf(last)
 	return until, err == nil && ordered < written.Add(max(rel.Retention, 5*time.Second)).UnixMicro()
 }
@@ -48,7 +49,8 @@ func (c *source) lastArrival(rel *catalog.Relation) (last log.Position) {
 	for _, in := range c.catalog.WithSources(rel) {
 		at := c.o.Log.LastWrite(in.Topic)
 		if in.Kind == catalog.MaterializedView {
-			if k := c.o.scheduler.find(in.ID); k == nil || !k.Latest().Running || !k.Latest().Program.Stateless { // any append may close a window
+			// A view with state may emit rows after any append, such as one that closes a window, so only the current Position is a safe bound.
+			if k := c.o.scheduler.find(in.ID); k == nil || !k.Latest().Running || !k.Latest().Program.Stateless {
 				return c.pos
 			}
 			at = in.Since

@@ -27,36 +27,39 @@ import (
 // scheduler a frame, the record of the tick's end. It then publishes a version, which is the catalog and the stores at that Position as
 // queries read them. Between ticks the loop advances checkpoints and serves requests from other goroutines.
 
-// source applies the ticks to the column store, passes their changes on to the tasks, and publishes a version for each. It belongs to the
-// goroutine that runs Views.Follow, and goes on to the next tick without waiting for the views' steps, unless their backlog is full or a
-// checkpoint must be completed first.
+// source is the state of the event loop that feeds the views. The loop applies each tick to the column store, passes its changes on to
+// the views' tasks, and publishes a snapshot of the database for queries. It goes on to the next tick without waiting for the views'
+// steps, unless their backlog is full or a checkpoint must be completed first. Only the goroutine that runs Views.Follow uses it.
 type source struct {
 	o *options
-	// pos, catalog and moment are those of the last tick.
+	// pos, catalog and moment are the end Position, the catalog and the time of the last applied tick.
 	pos     log.Position
 	catalog *catalog.Snapshot
 	moment  ivm.Moment
-	// failed is the error that has interrupted a tick, or nil. isReplaying is set until the source has reached the Position at which the log
-	// ended at Open.
+	// failed is the error that has interrupted a tick, or nil. isReplaying is set until the ticks have reached the Position at which the log
+	// ended at startup.
 	failed      error
 	isReplaying atomic.Bool
-	// readableTicks counts, up to 2, the ticks since the start at which all relations can be read. addFrame keeps the versions of these ticks
-	// open for views that have lost their state.
+	// readableTicks counts the ticks since startup at which all relations can be read, and stops counting at 2. addFrame keeps the snapshots
+	// of these first two ticks open, so that views which have lost their state can be computed from them.
 	readableTicks int
-	// pending is what the tick in progress gives the tasks.
+	// pending collects the changes of the tick that is being applied, for the views' tasks. group has the latest ticks that one step may
+	// merge.
 	pending pendingFrame
 	group   group
 	columns *columnwriter.Writer
-	// bufferFullSince is when the changes.Buffer became full or last freed something. It is zero while the Buffer has room.
+	// bufferFullSince is when the changes.Buffer went over its budget, or last freed something while it was over. It is zero while the Buffer
+	// has room.
 	bufferFullSince time.Time
 
 	time        timekeeping
 	cuts        sharedCutState
 	checkpoints checkpoints
 	reclaimable reclaimableSpace
-	// checks are the versions that are kept for DigestsAt, oldest first.
+	// checks has the snapshots that are kept so that DigestsAt can compare this member with others, oldest first.
 	checks []check
-	// isClosed is set by close, after the last step. closed are the tasks that still had a view then, which the last checkpoint saves.
+	// isClosed is set by the method close, after the last step. closed has the tasks that still had a view then, which the last checkpoint
+	// saves.
 	closed   []*task
 	isClosed bool
 }
@@ -78,11 +81,12 @@ func newSource(o *options, start log.Position) *source {
 	return c
 }
 
-// longReplay is the longest replay that the next start may have to repeat. After a longer replay a checkpoint is
-// written, so that a process that is killed again and again does not take longer to start each time.
+// longReplay is the duration of a replay at startup beyond which a checkpoint is written right after it. Otherwise a process that is
+// killed again and again would take longer to start each time.
 const longReplay = 250 * time.Millisecond
 
-// Follow runs the source and the tasks. It applies ticks until EndOfTicks is called, ctx ends, or an error occurs that concerns all views.
+// Follow runs the event loop that applies the ticks, and lets the views take their steps. It returns when EndOfTicks has been called, ctx
+// ends, or an error occurs that concerns all views.
 func (r *Views) Follow(ctx context.Context) error {
 	c, s := r.source, r.o.scheduler
 	s.start()
@@ -90,11 +94,13 @@ func (r *Views) Follow(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel()
+	// An error that stops the scheduler also cancels the loop. The deferred call removes that link again.
 	defer context.AfterFunc(s.ctx, cancel)()
 	watching.Go(func() { r.awaitRecovery(ctx) })
 	err := r.follow(ctx)
 	cancel()
-	_ = workers.WaitAll(context.Background(), c.columns.Background()) // A failure has stopped the scheduler.
+	// The error is ignored, because a failed job has stopped the scheduler, whose error is returned below.
+	_ = workers.WaitAll(context.Background(), c.columns.Background())
 	if s.ctx.Err() != nil {
 		err = context.Cause(s.ctx)
 	}
@@ -116,7 +122,8 @@ func (r *Views) awaitRecovery(ctx context.Context) {
 	r.o.requestCheckpointIf(replays && r.o.Clock.Now().Sub(began) > longReplay)
 }
 
-// follow is the source's event loop. It takes no tick while the views' backlog is too large: see awaitsRoom.
+// follow is the event loop that applies the ticks, and drives checkpoints and timers between them. It takes no tick while the views'
+// backlog is too large: see awaitsRoom.
 func (r *Views) follow(ctx context.Context) error {
 	c := r.source
 	timer := time.NewTicker(r.o.CheckpointInterval)
@@ -171,7 +178,7 @@ func (r *Views) follow(ctx context.Context) error {
 	}
 }
 
-// applyTick applies a tick, unless the source has already passed it.
+// applyTick applies the tick t and publishes its snapshot, unless an earlier tick has already reached t's end Position.
 func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	defer t.Release()
 	if !c.pos.Less(t.To) {
@@ -215,8 +222,9 @@ func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	return c.publishTick(t, tickVersion)
 }
 
-// advance brings the stores and the schedule to the end of a tick, apart from the relations in deferred, which follow in the background. It
-// returns a counted reference to the tick's version, or nil if the tick has none.
+// advance brings the stores and the schedule to the end of the tick t, whose changes take size bytes. The relations in deferred are left
+// out, because they follow in the background. It returns a counted reference to the tick's snapshot of the database, or nil if the tick
+// has none.
 func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred []delta.RelationID) (versionRef, error) {
 	s := c.o.scheduler
 	c.noteArrival(ctx, t)
@@ -245,8 +253,8 @@ func (c *source) advance(ctx context.Context, t *tick.Tick, size int64, deferred
 	return c.addFrame(t, wanted, defined)
 }
 
-// noteDefinitions is called for a tick that changes the catalog. It asks for a checkpoint if a relation's Timing has changed, and updates the
-// list of relations whose rows expire.
+// noteDefinitions is called for a tick that changes the catalog. It asks for a checkpoint if a relation's retention or emit option
+// (catalog.Timing) has changed, and updates the list of relations whose rows expire.
 func (c *source) noteDefinitions(t *tick.Tick) {
 	for _, d := range t.Changed {
 		if d.Before != nil && d.After != nil && d.Before.Timing != d.After.Timing {
@@ -256,8 +264,8 @@ func (c *source) noteDefinitions(t *tick.Tick) {
 	c.listExpiring()
 }
 
-// advanceHeap moves the heap of views to the end of a tick, which no view has taken yet. It also writes a heap.Mark, which records that views
-// may be read as of that Position.
+// advanceHeap moves the overall Position of the views' key-value store (the heap) to the end of the tick t, before any view has processed
+// the tick. It also writes a heap.Mark, which records that views may be read as of that Position.
 func (c *source) advanceHeap(t *tick.Tick) error {
 	o, s := c.o, c.o.scheduler
 	if o.WithoutViews || !o.Views.Position().Less(t.To) {
@@ -270,7 +278,8 @@ func (c *source) advanceHeap(t *tick.Tick) error {
 	s.mu.Lock()
 	b.SetComplete(s.findComplete())
 	s.mu.Unlock()
-	// A view that cannot be computed at the tick records that itself. A rebuild from the tables has ticks that lack changes.
+	// The Position is normally marked as readable, and a view that cannot be computed there records that exception itself. The mark is left
+	// out for the unreadable ticks of a start that computes the views from the tables instead of the log, because those ticks lack changes.
 	if o.Replicated || o.Rebuild == tick.FromLog || c.isReadable(t) {
 		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared, Exempt: t.Orders.Exempt}); err != nil {
 			b.Discard()
@@ -285,7 +294,8 @@ func (c *source) isReadable(t *tick.Tick) bool {
 	return t.Tables != nil && !t.To.Less(c.o.StoresAlignedAt)
 }
 
-// applyChanges applies the changes of the tables and streams to the column store, and passes them on.
+// applyChanges applies the tick's changes of tables and streams to the column store, and buffers them for the views that read those
+// relations.
 func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 	if len(t.Moment.Appends) > 0 && c.pending.IsRead(view.Arrivals) {
 		if err := c.o.Changes.Add(view.Arrivals, changes.Chunk{Tick: c.pending.number, Arrivals: t.Moment.Appends}, nil); err != nil {
@@ -295,8 +305,9 @@ func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 	return c.columns.Apply(ctx, t, c.passViewExpirations(orderedExpirations(t)))
 }
 
-// addFrame adds a tick and its version to the schedule, and starts the steps that it allows. wanted are tasks that must take the tick, and
-// defined those whose definitions it changes. It returns a counted reference to the tick's version, or nil if the tick has none.
+// addFrame adds the tick t and its snapshot of the database to the schedule, and starts the steps that can then run. wanted has tasks
+// that must take a step for the tick even if their inputs are unchanged, and defined has the tasks whose view definitions it changes.
+// addFrame returns a counted reference to the snapshot, or nil if the tick has none.
 func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion versionRef, err error) {
 	o, s := c.o, c.o.scheduler
 	f := &frame{hasCommits: t.Span.Commits, group: c.group}
@@ -311,11 +322,13 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		return nil, err
 	}
 	changed := append(c.pending.changed, c.pending.deferred...)
-	for id := range t.Orders.Expire { // a view without an incremental form sees the expiration
+	// A relation whose rows expire counts as changed, because a view without an incremental form must then run its query again.
+	for id := range t.Orders.Expire {
 		changed = append(changed, id)
 	}
 	for _, a := range t.Moment.Appends {
-		if a.Txn != 0 { // The begin or end of a Kafka transaction brings no rows, but concerns the stream's watermark.
+		// The start or the end of a Kafka transaction brings no rows, but affects the stream's watermark.
+		if a.Txn != 0 {
 			changed = append(changed, a.Relation)
 		}
 	}
@@ -350,9 +363,9 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		unused = append(unused, previous)
 		tickVersion = s.mu.newestVersion.Retain()
 	}
-	// Keep open, for all tasks that are behind, the versions of the first two ticks at which all relations can be read. A view that has lost
+	// The snapshots of the first two ticks at which all relations can be read stay open for all tasks that are behind. A view that has lost
 	// its state must be computed as early as possible, because it may assume that the results of all earlier events are stored. One tick is
-	// not enough, because at the first the view may have nothing to write.
+	// not enough, because the view's stored rows may already include the first, and it then writes nothing in that tick.
 	if !f.Past && c.readableTicks < 2 {
 		c.readableTicks++
 		defined = append(defined, slices.Collect(s.eachAwake)...)
@@ -363,7 +376,8 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	beginsInReplay := !o.ReplayEnd.Less(t.From)
 	if t.Span.EndsMerge || !t.Span.IsMergeable || beginsInReplay { // No step may merge this tick with the next.
 		var exemptTasks []*task
-		if o.ReplayEnd.Less(t.To) { // In a replay the view may have its stored rows at the cut.
+		// Exemptions for slow views are ignored in a replay, because a view's stored rows may be at exactly this Position.
+		if o.ReplayEnd.Less(t.To) {
 			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
 		}
 		s.pinForQueries(t.Span.EndsMerge || t.Moment.Shared, exemptTasks)
@@ -379,12 +393,14 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	return tickVersion, nil
 }
 
-// newVersion returns the version of a tick without its Stores, or nil, and takes over the tick's Tables. In a replay, a tick that some store
-// is ahead of gets a version only if it defines views: see view/replay.go.
+// newVersion creates the snapshot of the database (the version) for the tick t, and takes ownership of t.Tables. The caller adds the
+// other stores. It returns nil if the relations cannot be read at t, as in a replay while some store is ahead. The exception is a tick
+// that defines views (defines), whose past is reconstructed from undo records: see view/replay.go.
 func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error) {
 	o := c.o
 	v := &version.Version{At: t.To, Time: t.Moment.Now, Catalog: t.Catalog, Tables: t.Tables, Replicated: o.Replicated}
-	// A rebuild from the tables may skip their changes, so it computes the views at its end instead. It has no view that depends on its past.
+	// A start that computes the views from the tables (Rebuild is not FromLog) needs no snapshot of the past. It may skip the tables'
+	// changes, so it computes all views at its end, and none of its views depends on when it is computed.
 	hasPast := defines && o.Rebuild == tick.FromLog && !t.To.Less(o.Tables.UndoFloor()) && !t.To.Less(o.Views.UndoFloor())
 	if !c.isReadable(t) && !hasPast {
 		return nil, nil
@@ -404,14 +420,14 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 	return v, nil
 }
 
-// publishTick publishes the version of a tick. It first makes durable whatever a replay could not repeat.
+// publishTick publishes the tick's snapshot to queries. It first makes durable whatever a replay could not repeat.
 func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	o := c.o
 	for _, e := range t.Erasures {
 		o.Versions.Withdraw(e.Views...)
 	}
 	isReadable := tickVersion != nil && !t.To.Less(o.StoresAlignedAt) && !t.To.Less(o.TablesAt)
-	// Without a checkpoint, a restart would have to copy the parent shard again.
+	// A new shard needs a checkpoint after its first tick. Without one, a restart would have to copy the shard that it was split from again.
 	if isFirstAfterSplit := t.From == o.Split.At && !t.From.IsZero(); isFirstAfterSplit {
 		c.checkpoints.isRequired = true
 	}
@@ -429,7 +445,8 @@ func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	if isInReplay := t.To.Less(o.ReplayEnd); isInReplay || !isReadable {
 		return nil
 	}
-	if t.To == o.TablesAt && !o.MayFollow() { // A node that writes the log appends an event at its start, and publishes that tick first.
+	// A node that writes the log appends an event at startup. The tick of that event is the first that it publishes, so this one is skipped.
+	if t.To == o.TablesAt && !o.MayFollow() {
 		return nil
 	}
 	if t.Orders.Check {
@@ -446,7 +463,8 @@ func (c *source) publish(tickVersion versionRef, exempt []delta.RelationID) erro
 	return c.o.Versions.Publish(tickVersion, !c.o.Replicated || c.moment.Shared, exempt...)
 }
 
-// close is called after the last step. It releases the kept versions, abandons the backfills, and frees the memory of the views.
+// close is called after the last step. It ends any checkpoint in progress, releases the snapshots that were kept for consistency checks,
+// abandons the backfills, and frees the memory of the views.
 func (c *source) close() {
 	if c.checkpoints.inProgress != nil {
 		_ = c.endCheckpoint() // If the error persists, the checkpoint in Views.Close reports it.
@@ -457,7 +475,7 @@ func (c *source) close() {
 	s := c.o.scheduler
 	for _, k := range slices.Concat(*s.tasks.Load(), slices.Collect(s.eachAwake)) {
 		for _, d := range k.definitions {
-			_ = d.Fill.Discard() // the next start removes any staged rows that remain
+			_ = d.Fill.Discard() // The next start removes any rows of the backfill that remain.
 		}
 		if !slices.Contains(c.closed, k) && k.Release() {
 			c.closed = append(c.closed, k)

@@ -12,8 +12,8 @@ import (
 // A shard is split by starting each new, smaller shard from a copy of the old shard's stores. This file checks beforehand that the views
 // can be divided, and on a new shard it removes what belongs to the other new shards.
 
-// CheckSplit fails if the stores could not be divided among smaller shards now. uneven reports that one new shard would inherit the whole
-// state of some view: see log.Split. Errors: 0A000.
+// CheckSplit fails with SQLSTATE 0A000 if the stores, as they are at present, could not be divided among smaller shards. uneven is true
+// if one new shard would inherit the whole state of some view: see log.Split.
 func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {
 	err = r.runWhenCaughtUpUnlessStalled(ctx, func() error {
 		uneven, err = r.o.CheckSplit(r.source.catalog, r.source.moment.Now)
@@ -22,9 +22,9 @@ func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {
 	return uneven, err
 }
 
-// splitShard runs before the first tick t of a new shard that began with a copy of a larger shard, its parent. It removes the rows that belong to
-// the other new shards. It acts only if the stores are still at the Position of the parent's checkpoint, when no task has taken a step. The
-// changes to each sharded view go into the heap batch of that view's first step.
+// splitShard removes the rows of the other new shards from a shard that began as a copy of a larger shard. It acts only before that
+// shard's first tick t, while the stores are still at the Position of the copied checkpoint and no task has taken a step. The removals
+// from each sharded view are committed with that view's first step.
 func (c *source) splitShard(ctx context.Context, t *tick.Tick) (err error) {
 	o := c.o
 	if c.pos != o.Split.At || c.pos.IsZero() {

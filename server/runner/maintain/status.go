@@ -15,7 +15,7 @@ import (
 // This file reports the state, lag and resource use of each materialized view. A view's task can be inspected only between two of its
 // steps, so a view that is in a long step is reported with its previous status.
 
-// statusTimeout is how long a reader of the status waits for the steps that are running before it settles for the previous status.
+// statusTimeout is how long a request for the views' status waits for running steps to end, before it reports their previous status.
 const statusTimeout = 250 * time.Millisecond
 
 // refreshStatus updates the stale statuses of the tasks, each between two of its steps. It waits at most statusTimeout in total.
@@ -30,14 +30,16 @@ func (s *scheduler) refreshStatus(tasks ...*task) {
 	}
 }
 
-// isInLongStep reports whether a task's step has outlasted statusTimeout already, so that no further reader should wait for it.
+// isInLongStep reports whether the task's running step has already lasted longer than statusTimeout, so that status requests should not
+// wait for it.
 func (s *scheduler) isInLongStep(k *task) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > statusTimeout
 }
 
-// findLag returns the age of the oldest change that a view lacks, and the relation that it waits for, or nil.
+// findLag returns the age of the oldest change that a view has yet to process. waitsFor is the input that holds the view up, or nil if no
+// input does.
 func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +83,8 @@ func (r *Views) Status() (list []version.Status) {
 	return withoutParts(list)
 }
 
-// newest returns the present definition of a relation, which may be nil. A view that is behind still has its earlier name and privileges.
+// newest returns the current catalog's definition of rel, or rel itself if it is nil or has been dropped. The task of a view that is
+// behind still has a definition with the earlier name and privileges.
 func (r *Views) newest(rel *catalog.Relation) *catalog.Relation {
 	if rel == nil {
 		return nil
@@ -90,8 +93,8 @@ func (r *Views) newest(rel *catalog.Relation) *catalog.Relation {
 	return cmp.Or(now, rel)
 }
 
-// passOnGaps copies the warning about inexact rows (gapPrefix) to the views that aggregate such a view by time. Their results stay inexact
-// after its rows have expired.
+// passOnGaps adds a warning about inexact rows (gapPrefix) to each view in list that groups a view with such a warning into time buckets,
+// directly or not. Those buckets stay inexact even after the inexact input rows have expired.
 func (s *scheduler) passOnGaps(list []version.Status) {
 	var inexact []delta.RelationID
 	for _, one := range list {
@@ -130,8 +133,8 @@ func (r *Views) Explain(id delta.RelationID) (text string, ok bool) {
 	return k.Explain()
 }
 
-// withoutParts adds the status of each part, an internal view that computes some of a user's view, to the status of that view. It removes the
-// parts from the list.
+// withoutParts removes the internal views that compute the partial results of a sharded view (its parts) from list. It adds their sizes,
+// usage and warnings to the status of the user's view that they belong to.
 func withoutParts(list []version.Status) []version.Status {
 	for _, part := range list {
 		if part.Relation.PartOf == 0 {

@@ -17,49 +17,54 @@ import (
 // and ends at a frame, the record of a tick's end. Package view computes the step. This file has what the scheduler remembers about each
 // task, and the function that runs a step in a worker.
 
-// task is a view.Task with its place in the schedule. The scheduler's mutex guards the other fields. It implements view.Place.
+// task wraps a view.Task with what the scheduler tracks about it. The scheduler's mutex guards all fields except the embedded Task. task
+// implements view.Place.
 type task struct {
 	*view.Task
 	s *scheduler
-	// step is reused for each step.
+	// step describes the task's running or last step. The same struct is reused for every step.
 	step      step
 	scheduled *schedule.Task[*task]
 	// id is the view's id in the newest catalog, and 0 for a backfill.
 	id delta.RelationID
-	// from is the frame at which the next step begins, and behindSince the time of the oldest change that the view lacks.
+	// from is the end of the last tick that the task has processed, where its next step begins. behindSince is the time of the oldest change
+	// that the view has yet to process.
 	from        *frame
 	behindSince time.Time
-	// definitions are the view's definitions in ticks that the task has yet to reach. uncompiledDefinitions counts them, plus the definition
-	// that is being compiled. isRecomputed says that the last compiled definition has no incremental form.
+	// definitions has the view's new definitions in ticks that the task has yet to reach. uncompiledDefinitions counts those, plus any
+	// definition that is being compiled. isRecomputed is set if the last compiled definition has no incremental form.
 	definitions           []pendingDefinition
 	uncompiledDefinitions int
 	isRecomputed          bool
-	// outcomes describes the view as it was after its past steps, for as long as a view that reads it and is behind may ask, oldest first.
+	// outcomes describes the view as it was after each of its recent steps, oldest first. An entry is kept for as long as a view that reads
+	// this view and is behind may need it.
 	outcomes []*view.Outcome
-	// While the task is behind, servedVersion keeps open the last version that has the view, so that queries always have one. pins keep open the
-	// versions that the task will have to read.
+	// While the task is behind, servedVersion keeps open the last snapshot of the database that has the view, so that queries always have one
+	// to read. pins keep open the later snapshots that the task itself will have to read.
 	servedVersion versionRef
 	pins          []pin
-	// visitAhead and visitDue are work that a checkpoint asks of the view (visit.go). The task has yet to reach the tick of visitAhead, and
-	// must do visitDue before its next step.
+	// visitAhead and visitDue are work that a checkpoint has asked of the view (visit.go), or nil. visitAhead is set if the task has yet to
+	// reach the tick for that work. visitDue is set if the task is already there, and must do the work before its next step.
 	visitAhead, visitDue *visit
 	// claimants has a channel for each caller of claim that waits for the task. Closing the channel grants the claim.
 	claimants []chan struct{}
-	// unsavedDefinition is the tick of a definition that no checkpoint has yet, or 0.
+	// unsavedDefinition is the tick of the view's newest definition if no checkpoint has that definition yet, and 0 otherwise.
 	unsavedDefinition schedule.Tick
-	// wroteAt is the tick that was newest when the task last finished a write. Later versions have that write in their own snapshots.
+	// wroteAt is the tick that was newest when the task last finished writing the view's rows. The snapshots of later ticks include that
+	// write, whereas those up to wroteAt may lack it.
 	wroteAt schedule.Tick
-	// wasSlow says that the last step took too long for a step that counts as quick. lastStepTimes has the durations of the last two steps that wrote
-	// and ended where all members of a cluster end a tick, the later one last.
+	// wasSlow is set if the last step took too long to count as quick. lastStepTimes has the durations of the last two steps that wrote rows
+	// and ended at a shared cut, where all members of a cluster end a tick. The later step comes last.
 	wasSlow       bool
 	lastStepTimes [2]time.Duration
 	catchUp       catchUpMeter
-	// wasExempt says that the view, being slow, was exempt from the cluster's last shared cut (exempt.go). It keeps the version of its next
-	// cut open for its subscribers.
+	// wasExempt is set if the view was too slow to end a step at the cluster's last shared cut (exempt.go). The task then keeps open the
+	// snapshot at the next cut that applies to it, for the view's subscribers.
 	wasExempt bool
-	// passedRows counts the input that the task has carried past the last boundary from which findUnconcernedTasks has exempted it.
+	// passedRows counts the input rows that a slow view has accumulated while findUnconcernedTasks has let it skip the ticks at which other
+	// views end their steps.
 	passedRows int64
-	// expiredInputs are the expirations that the task has yet to reach, oldest first.
+	// expiredInputs has the ticks ahead of the task in which rows of its inputs expire, oldest first.
 	expiredInputs []expiredInput
 	// nextRecomputeAt is the earliest time at which the passing of time alone may cause another step of a view without an incremental form.
 	nextRecomputeAt time.Time
@@ -82,7 +87,8 @@ func (k *task) outcomeAt(tick schedule.Tick) *view.Outcome {
 	return k.outcomes[0]
 }
 
-// addOutcome adds an outcome, and forgets those that ended before a tick which all tasks have passed.
+// addOutcome records o as the view's newest Outcome. The parameter passed is a tick that all tasks have processed. The outcomes that were
+// superseded by that tick are dropped, because no task can ask for them any more.
 func (k *task) addOutcome(o *view.Outcome, passed schedule.Tick) {
 	for len(k.outcomes) > 1 && k.outcomes[1].Tick <= passed {
 		k.outcomes = k.outcomes[1:]
@@ -105,14 +111,16 @@ type step struct {
 	end      *frame
 	began    time.Time
 	visitDue *visit
-	// buffers is the result of estimateBuffers.
+	// buffers is the estimated memory that the step uses outside the memory pool: see estimateBuffers.
 	buffers limit.Bytes
 }
 
 // run runs the step in a worker, after any work for a checkpoint that is due. An error stops all views.
 func (t *step) run(ctx context.Context) error {
 	k := t.planned.Task.Value
-	if t.Definition != nil || k.Fill != nil { // Both calls let Go have spare threads if the step computes for long, the first one sooner.
+	// A step that computes for long is registered as long work until run returns. The Go runtime then gets spare threads, so that client
+	// requests need not wait for a thread. BeginRare, which is for definitions and backfills, takes effect sooner than BeginLong.
+	if t.Definition != nil || k.Fill != nil {
 		defer workers.BeginRare()()
 	} else if t.IsSlow {
 		defer workers.BeginLong()()
@@ -140,16 +148,17 @@ func (t *step) run(ctx context.Context) error {
 	return nil
 }
 
-// restore loads the view's state, and reports it to the views that read it.
+// restore loads the view's state from the checkpoint, and describes the restored view in the step's Result for the views that read it.
 func (t *step) restore(k *task) error {
 	if err := k.Restore(t.end.saved); err != nil {
 		return err
 	}
-	t.Timed = true // Every view must take the first tick of the log.
+	// Every view must take a step for the first tick after startup, whether or not that tick changes its inputs.
+	t.Timed = true
 	return k.SettleStart(&t.Step)
 }
 
-// NoteCompiled, LetGo and IsNewest implement view.Place.
+// NoteCompiled records that the task has compiled one of its pending definitions. Like LetGo and IsNewest, it implements view.Place.
 func (k *task) NoteCompiled(isRecomputed bool) {
 	k.s.mu.Lock()
 	defer k.s.mu.Unlock()

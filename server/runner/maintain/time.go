@@ -16,14 +16,14 @@ import (
 // ticks therefore checks regularly (sendHeartbeat) whether the passing of time would change a view or free files. If so, it appends an event
 // that carries the current time. The same check orders the expiration of rows (expiry.go).
 const (
-	// heartbeatInterval is how often the source checks whether such an event is needed.
+	// heartbeatInterval is how often the server checks whether it must append an event in order to advance the views' time.
 	heartbeatInterval = 200 * time.Millisecond
-	// recomputePauseFactor limits the cost of a view that is recomputed whole whenever the time advances: its task first idles for this multiple
-	// of its last step's duration.
+	// recomputePauseFactor limits the cost of a view that runs its whole query whenever the time advances. Before time alone causes another
+	// step, the view's task must have been idle for this multiple of its last step's duration.
 	recomputePauseFactor = 4
 )
 
-// timekeeping is the state with which the source advances the time.
+// timekeeping is the state with which the event loop tracks the views' time and the retention of rows.
 type timekeeping struct {
 	// expiring are the streams and append-only views with a retention.
 	expiring []*catalog.Relation
@@ -35,7 +35,8 @@ type timekeeping struct {
 	streams   *ivm.StreamTracker
 }
 
-// loadStreams takes the event times that the streams have reached from the newest checkpoint, if the source is at its Position.
+// loadStreams loads the event time that each stream has reached from the newest checkpoint, if that checkpoint is at the given Position.
+// Otherwise it keeps the tracked event times, or starts without any.
 func (c *source) loadStreams(at delta.Position) {
 	if saved := c.checkpoints.newest; saved != nil && saved.Position() == at {
 		c.time.streams = ivm.NewStreamTracker(c.catalog, saved.Time(), saved.Streams())
@@ -44,10 +45,12 @@ func (c *source) loadStreams(at delta.Position) {
 	}
 }
 
-// trackStreams gives a tick the event times that the streams have reached at its end.
+// trackStreams sets t.Moment.Streams to the event time that each stream has reached at the end of the tick t.
 func (c *source) trackStreams(t *tick.Tick) {
 	c.time.streams.Take(t.Catalog, &t.Moment, t.Deltas)
-	c.loadStreams(t.To) // A replay that has begun before the checkpoint may lack expired records.
+	// When a replay reaches the checkpoint, the checkpoint's event times replace the tracked ones. A replay that began earlier may have
+	// missed records that have expired from the log.
+	c.loadStreams(t.To)
 	t.Moment.Streams = c.time.streams.Streams()
 }
 
@@ -70,7 +73,8 @@ func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	c.time.arrival = max(c.time.arrival, t.CellStart)
 }
 
-// findFirstAfterCut returns the time of the append that follows the last shared cut before the source's Position; zero if it is unknown.
+// findFirstAfterCut returns the time of the first append after the last shared cut that has been applied, or zero if that time is
+// unknown. A shared cut is a Position at which all members of a cluster end a tick.
 func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
 	snap, err := c.o.Views.Snapshot()
 	if err != nil {
@@ -88,8 +92,8 @@ func (c *source) findFirstAfterCut(ctx context.Context) time.Time {
 	return entries[0].Time
 }
 
-// sendHeartbeat appends an event with the current time, if advancing the log's time would change something. In a cluster the leader asks for a
-// shared cut (cuts.go) instead.
+// sendHeartbeat appends an event with the current time, if advancing the log's time would change a view or free disk space. The leader of
+// a cluster instead requests a shared cut (cuts.go), which carries the time too.
 func (c *source) sendHeartbeat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
 	isIdle := c.isLogIdle(now)
@@ -103,10 +107,12 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 		return
 	}
 	if c.o.MayFollow() || c.o.WithoutViews || c.orderExpiration(ctx, now) || !isIdle {
-		return // A follower cannot append, and other appends advance the time anyway.
+		// A follower cannot append. And if an expiration was just ordered or the log is busy, those appends advance the time anyway.
+		return
 	}
 	if freesSpace := c.hasReclaimableSpace(); freesSpace || s.needsEmptyTick(now) {
-		_ = c.o.MarkTime(ctx, freesSpace) // a log that refuses appends has reported why, and the next heartbeat tries again
+		// The error is ignored, because the log has reported it and the next heartbeat tries again.
+		_ = c.o.MarkTime(ctx, freesSpace)
 	}
 }
 
@@ -115,8 +121,9 @@ func (c *source) isLogIdle(now time.Time) bool {
 	return now.Sub(c.moment.Now) >= heartbeatInterval && c.pos == c.o.Log.End()
 }
 
-// needsEmptyTick reports whether a tick without rows would change an idle view. It may inspect the circuits of idle tasks, because only the
-// source, which calls it, wakes tasks, and nobody can take a task over while it holds the mutex.
+// needsEmptyTick reports whether a tick without rows would change an idle view. Inspecting the circuits of idle tasks is safe here for
+// two reasons. Only the calling goroutine, which applies the ticks, wakes tasks. And no other goroutine can take over a task while this
+// method holds the mutex.
 func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -143,15 +150,16 @@ func (s *scheduler) needsEmptyTick(now time.Time) bool {
 	return false
 }
 
-// alarms has the views that the passing of time will change, but only later, so that not every tick needs to wake them. The scheduler's mutex
-// guards it.
+// alarms tracks the views that the passing of time will change, but only after a known delay. Until then, ticks that do not change their
+// inputs need not wake them. The scheduler's mutex guards it.
 type alarms struct {
-	// until has, for each task, the log's time up to which its view needs no tick. No entry is before earliest.
+	// until has, for each task, the log's time up to which its view needs no tick. earliest is a lower bound of all those times.
 	until    map[*task]time.Time
 	earliest time.Time
 }
 
-// set schedules a task's alarm for the time now + quiet. A quiet of 0 removes the alarm.
+// set schedules the task k to be woken once the log's time has advanced from now by the duration quiet. If quiet is 0, set removes the
+// alarm.
 func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
 	if quiet == 0 {
 		delete(a.until, k)
@@ -167,7 +175,8 @@ func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
 	}
 }
 
-// appendDue removes the alarms that a tick sets off, and appends their tasks.
+// appendDue appends to due the tasks whose alarms have passed at the time of the tick m, and removes those alarms. A tick that ends an
+// outage sets off all alarms.
 func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
 	if len(a.until) == 0 || !m.EndsOutage && !m.Now.After(a.earliest) {
 		return due

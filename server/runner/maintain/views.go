@@ -25,14 +25,14 @@ import (
 // loads the views, Follow applies the ticks (batches of appends), Stop ends the work, and Close writes a last checkpoint. Behind Views are
 // the source, which is the goroutine that receives the ticks, one task for each view, and the scheduler, which runs the tasks' steps.
 
-// options is what the source, the scheduler and the tasks share.
+// options has the settings and the state that the event loop, the scheduler and the views' tasks share.
 type options struct {
 	view.Env
 	scheduler *scheduler
-	term      atomic.Pointer[term] // nil unless this node leads a replicated database
-	// wantsCheckpoint is signaled when a definition needs a checkpoint.
+	term      atomic.Pointer[term] // term is nil unless this node is the leader of a cluster.
+	// wantsCheckpoint asks the event loop for a checkpoint, as after a new view definition or a long replay.
 	wantsCheckpoint chan struct{}
-	// unsavedSteps is the duration of the steps that a restart would repeat.
+	// unsavedSteps estimates, in nanoseconds, how long a restart would need to repeat the views' steps since the last checkpoint.
 	unsavedSteps atomic.Int64
 }
 
@@ -45,13 +45,13 @@ type Views struct {
 	start    log.Position
 	tickEnds []log.Position
 	queue    queue
-	// opened is when Open began, and recovered is closed once a version at the log's end has all views.
+	// opened is when Open began. recovered is closed once all views have reached the Position at which the log ended then.
 	opened    time.Time
 	recovered chan struct{}
-	// requests run in the source's goroutine between two ticks, until stopped is closed.
+	// requests carries functions that the event loop runs between two ticks. stopped is closed when the loop takes no more requests.
 	requests chan func(context.Context)
 	stopped  chan struct{}
-	// isCaughtUp is set by Stop if all views are at the source's Position.
+	// isCaughtUp is set by Stop if all views have processed the last applied tick.
 	isCaughtUp bool
 }
 
@@ -70,8 +70,8 @@ func Open(with tick.Options) (r *Views, err error) {
 	if r.saved, err = checkpoint.FindNewest(vfs.Patient(o.FS, o.Stopping.Done()), o.Dir); err != nil {
 		return nil, err
 	}
-	// stores has every Position at which a store, or one relation in it, may be. The replay starts at the lowest durable Position, and ends
-	// a tick at each of these.
+	// stores lists every Position at which a store, or one relation in it, may be. The replay starts at the lowest durable Position, and ends
+	// a tick at each listed Position.
 	stores := slices.AppendSeq(append(o.Columnar.Positions(), o.Views.Complete(), o.Views.Position()), maps.Values(o.Views.Ahead()))
 	if r.saved != nil {
 		r.start = r.saved.Position()
@@ -87,7 +87,8 @@ func Open(with tick.Options) (r *Views, err error) {
 	}
 	r.start = slices.MinFunc([]log.Position{r.start, o.TablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
 	o.StoresAlignedAt = slices.MaxFunc(stores, log.Position.Compare)
-	for _, omitted := range o.Tables.Omissions() { // These background writes of tables were interrupted, and must be repeated.
+	// Omissions are background writes of tables that were interrupted. The replay must begin early enough to repeat them.
+	for _, omitted := range o.Tables.Omissions() {
 		stores = append(stores, omitted.From, omitted.To)
 		if omitted.From.Less(r.start) {
 			r.start = omitted.From
@@ -103,7 +104,7 @@ func Open(with tick.Options) (r *Views, err error) {
 	return r, err
 }
 
-// emptyViewsAt returns the Position from which the log must be replayed when the heap of views is empty.
+// emptyViewsAt returns the Position from which the log must be replayed when the store of the views' rows is empty.
 func (r *Views) emptyViewsAt() log.Position {
 	if r.o.Rebuild == tick.FromLog {
 		return log.Position{}
@@ -117,10 +118,11 @@ func (r *Views) Start() log.Position { return r.start }
 // ReplayTickEnds returns the Positions at which the replay must end a tick, in ascending order.
 func (r *Views) ReplayTickEnds() []log.Position { return r.tickEnds }
 
-// findTickEnds returns Views.ReplayTickEnds, given the Positions of all stores and those at which views have stopped.
+// findTickEnds returns the Positions at which the replay must end a tick, in ascending order. They include the Positions of all stores
+// (stores), and the Positions at which views stopped in the original run (stops).
 func (o *options) findTickEnds(stores, stops []log.Position) ([]log.Position, error) {
-	// A subscriber may have a resume token for any Position that the heap of views has marked as readable. A view that has yet to pass such a
-	// Position must end a step there, or record that it has not.
+	// A subscriber may have a resume token for any Position that is marked as readable in the views' store. A view that has yet to pass such
+	// a Position must therefore end a step there, or record that its rows are unknown there.
 	marks, err := o.Views.MarksAfter(o.Views.Complete())
 	last := slices.MaxFunc(stores, log.Position.Compare)
 	cuts := slices.Concat(stores, stops, marks, o.findRestoredTickEnds(last))
@@ -128,14 +130,16 @@ func (o *options) findTickEnds(stores, stops []log.Position) ([]log.Position, er
 		cuts = append(cuts, places...)
 	}
 	if last.Less(o.ReplayEnd) {
-		cuts = append(cuts, o.ReplayEnd) // a subscriber that got the last append before a crash resumes there
+		// A subscriber that received the last append before a crash resumes at the log's end.
+		cuts = append(cuts, o.ReplayEnd)
 	}
 	slices.SortFunc(cuts, log.Position.Compare)
 	return slices.Compact(cuts), err
 }
 
-// Restore compiles the views of the catalog. If the start may serve clients before the views have recovered, each view loads its checkpoint
-// in a step, so that only its own readers wait for that. Otherwise Restore loads all of them.
+// Restore compiles the views of the catalog, and loads their state from the checkpoint. If the server may serve clients before the views
+// have recovered (Options.RecoveryPatience), the loading is left to each view's first step, so that only the queries of that view wait
+// for it.
 func (r *Views) Restore() error {
 	o := &r.o
 	o.scheduler = newScheduler(o)
@@ -154,7 +158,8 @@ func (r *Views) Restore() error {
 		}
 	}
 	saved := r.saved
-	r.saved = nil // The checkpoint references the views' programs, which must not outlive their views.
+	// The pointer is cleared because the checkpoint references the views' programs, which would otherwise stay in memory after a DROP.
+	r.saved = nil
 	if o.RecoveryPatience == 0 {
 		if err := restoreAll(tasks, saved); err != nil {
 			return err
@@ -186,7 +191,8 @@ func restoreAll(tasks []*task, saved *checkpoint.Checkpoint) error {
 	return nil
 }
 
-// addRestoringFrame adds the tick in whose step each view loads its state from a checkpoint, unless that is nil.
+// addRestoringFrame adds a tick without changes, in whose step each view loads its state from the given checkpoint. It does nothing if
+// the checkpoint is nil.
 func (s *scheduler) addRestoringFrame(saved *checkpoint.Checkpoint) {
 	if saved == nil {
 		return
@@ -201,7 +207,7 @@ func (s *scheduler) addRestoringFrame(saved *checkpoint.Checkpoint) {
 func (r *Views) Stop() {
 	s := r.o.scheduler
 	if r.source.failed == nil && !r.source.pos.Less(r.o.ReplayEnd) {
-		// The last checkpoint needs all views at one Position, and saves the next start a replay.
+		// The views get a moment to catch up. The last checkpoint, which spares the next start a replay, needs all of them at one Position.
 		waitCtx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		_ = s.await(waitCtx, s.areViewsCaughtUp)
 		cancel()
@@ -214,7 +220,8 @@ func (r *Views) Stop() {
 	}
 }
 
-// Discard is Close without a checkpoint.
+// Discard deletes the state that the views have evicted to disk. It is called after Stop instead of Close, if no last checkpoint is
+// wanted.
 func (r *Views) Discard() {
 	for _, k := range r.source.closed {
 		k.Close()
@@ -233,7 +240,8 @@ func (r *Views) Close() error {
 	return nil
 }
 
-// Published is the Position of the newest version, which may lack views; zero before the first.
+// Published returns the Position of the newest snapshot that queries can read, which some views may not have reached yet. It is zero
+// until the first snapshot is published.
 func (r *Views) Published() log.Position {
 	newest, ok := r.o.Versions.Newest()
 	if !ok {
@@ -243,7 +251,7 @@ func (r *Views) Published() log.Position {
 	return newest.Value.At
 }
 
-// Complete is the Position of the newest version that has all views; zero before the first.
+// Complete returns the Position of the newest snapshot that all views have reached. It is zero until there is such a snapshot.
 func (r *Views) Complete() log.Position {
 	complete, err := r.o.Versions.AcquireFor(canceled, views.Need{All: true})
 	if err != nil {
@@ -253,12 +261,14 @@ func (r *Views) Complete() log.Position {
 	return complete.Value.At
 }
 
-// Taken returns the Position up to which the column store, and every view that is computed from a relation, have its changes.
+// Taken returns the Position up to which the changes of the relation id have been processed by the column store and by every view that
+// reads the relation, directly or not.
 func (r *Views) Taken(id delta.RelationID) log.Position {
 	s := r.o.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.startLingeringSteps() // A producer may be waiting for the answer to change.
+	// Steps that are being delayed in order to merge ticks start at once, because a producer may be waiting for this Position to advance.
+	s.startLingeringSteps()
 	at, seen := s.mu.newest.At, map[*task]bool{}
 	var visit func(delta.RelationID)
 	visit = func(id delta.RelationID) {
@@ -276,7 +286,8 @@ func (r *Views) Taken(id delta.RelationID) log.Position {
 	return at
 }
 
-// Recovering reports whether the server may serve although some views have no version yet: see tick.Options.RecoveryPatience.
+// Recovering reports whether the server may serve clients although some views have not finished their replay: see
+// tick.Options.RecoveryPatience.
 func (r *Views) Recovering() bool {
 	return r.o.RecoveryPatience > 0 && log.Recovering(r.recovered) != nil
 }
@@ -288,7 +299,7 @@ var canceled = func() context.Context {
 	return ctx
 }()
 
-// addStored adds a task for each view of the catalog at the start, and returns the tasks in dependency order, inputs first.
+// addStored adds a task for each view that is in the catalog at startup, and returns the tasks in dependency order, inputs first.
 func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -312,7 +323,7 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 	return s.withProducers(tasks)
 }
 
-// publishStored publishes the first version of a start that has nothing to replay.
+// publishStored publishes the first snapshot for queries straight from the stores, in a start that has nothing to replay.
 func (c *source) publishStored() error {
 	o, s := c.o, c.o.scheduler
 	m, found, err := o.Views.Marked(c.pos)
@@ -321,7 +332,7 @@ func (c *source) publishStored() error {
 	}
 	isMarkedShared := found && !m.Local
 	c.moment.Shared = isMarkedShared || o.Frozen && c.pos == o.Log.End()
-	c.moment.Now, _ = o.Log.TimeOf(c.pos) // an empty log has no time
+	c.moment.Now, _ = o.Log.TimeOf(c.pos) // This fails for an empty log, whose time then stays zero.
 	s.mu.newest.Moment.Now = c.moment.Now
 	for _, k := range s.sortTasks() {
 		if err := k.publishInitialState(); err != nil {

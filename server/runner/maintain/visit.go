@@ -6,10 +6,10 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 )
 
-// visit is a function that each view runs, with the state that it has at one frame (the end of a tick). A checkpoint uses visits to save
-// all views at one Position. A task that is behind runs the function in its step to that frame. An idle task has that state already, and is
-// not woken, because its readers would then have to wait for it. Its next owner runs the function instead: visitIdle, or a step if that
-// comes first.
+// visit is a function that each view runs on the state that it has at the end of one tick. A checkpoint uses visits to save all views at
+// one Position. A task that is behind runs the function in its step to that tick. An idle task has the right state already, and is not
+// woken, because queries of its view would then have to wait for it. The function is run for an idle task by visitIdle, or at the start
+// of the task's next step if that comes first.
 type visit struct {
 	tick schedule.Tick
 	do   func(*task)
@@ -25,13 +25,16 @@ func (v *visit) countDown() {
 	}
 }
 
-// beginVisit adds a frame at which the task of each view calls do. The previous visit must have ended. The caller holds the mutex.
+// beginVisit adds a tick without changes, at which the task of each view calls the function do. The previous visit must have ended. The
+// caller holds the mutex.
 func (s *scheduler) beginVisit(do func(*task)) *visit {
-	v := &visit{do: do, remaining: 1, done: make(chan struct{})} // This call counts too, so that done is closed even without views.
+	// remaining starts at 1 and is decremented when this method returns, so that done is closed even if there are no views.
+	v := &visit{do: do, remaining: 1, done: make(chan struct{})}
 	defer v.countDown()
 	s.repeatFrame(v, nil)
 	v.tick = s.mu.plan.Newest()
-	for k := range s.eachAwake { // A view that is dropped must have finished too.
+	// The tasks that are behind include those of dropped views, which must have finished their last steps too.
+	for k := range s.eachAwake {
 		if k.Fill == nil {
 			k.visitAhead = v
 			v.remaining++
@@ -52,7 +55,8 @@ func (s *scheduler) beginVisit(do func(*task)) *visit {
 	return v
 }
 
-// visitIdle claims each of the idle tasks in turn and runs the visit for it, unless a step of the task has taken the visit over.
+// visitIdle runs the function of v for each of the idle tasks in turn, with exclusive use of the task. It skips a task whose next step
+// has already taken over that work.
 func (s *scheduler) visitIdle(v *visit, idle []*task) {
 	for _, k := range idle {
 		claimed := false
@@ -73,7 +77,7 @@ func (s *scheduler) visitIdle(v *visit, idle []*task) {
 	}
 }
 
-// doVisit does the work that was due while the task was idle.
+// doVisit runs the function of v for a task that was idle when the visit began, and counts the task as done.
 func (k *task) doVisit(v *visit) {
 	v.do(k)
 	k.s.mu.Lock()
@@ -81,8 +85,8 @@ func (k *task) doVisit(v *visit) {
 	v.countDown()
 }
 
-// passVisit counts the task as done with its pending visit if its step, which has ended at the tick at, has reached the visit's tick, or if
-// the task has become idle. The caller holds the mutex.
+// passVisit is called when a step of the task has ended at the given tick. It counts the task as done with its pending visit (see the
+// type visit) if the step has reached the visit's tick, or if the task has no ticks left. The caller holds the mutex.
 func (k *task) passVisit(at schedule.Tick) {
 	if v := k.visitAhead; v != nil && (v.tick <= at || !k.scheduled.Awake()) {
 		k.visitAhead = nil
