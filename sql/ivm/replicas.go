@@ -92,8 +92,8 @@ func commutes(c *plan.AggregateCall) bool {
 // ReadsClock reports whether the view's query uses now().
 func (p *Program) ReadsClock() bool { return p.timed.readsClock || p.ChangesWithClock }
 
-// Triggers returns the streams whose events make the view emit rows that depend on its other inputs or on the clock at the end of the tick,
-// and that are never revised. Replicas compute the same rows only if they end a tick at each append to these streams.
+// Triggers returns the streams at whose appends all members of a cluster must end a tick in order to compute the same rows. An event of such a
+// stream makes the view emit rows that are never revised. Those rows depend on the view's other inputs, or on now(), as of the end of the tick.
 func (p *Program) Triggers() (streams []delta.RelationID) {
 	t := p.timed
 	if t.readsClock {

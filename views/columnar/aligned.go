@@ -36,8 +36,8 @@ func AlignedExpiry(until, now int64) int64 {
 	return until>>size<<size - 1
 }
 
-// StartOfCell returns the start of the cell that contains t, in Unix microseconds. Rows with a retention of at least the given one that
-// arrive in that cell expire together.
+// StartOfCell returns the start, in Unix microseconds, of the aligned interval of time (the cell) that contains t. Rows that arrive within
+// that interval expire together, provided that their retention period is at least the given one.
 func StartOfCell(t time.Time, retention time.Duration) int64 {
 	size := cellExponent(retention.Microseconds() / expiryCells)
 	return t.UnixMicro() >> size << size

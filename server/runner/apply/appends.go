@@ -42,8 +42,9 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 	a.arrivals = a.arrivals[:0]
 }
 
-// startOfCell returns the tick.Tick.CellStart of a tick that contains e. Members of an earlier release know no cells, and all members must
-// expire the same rows.
+// startOfCell returns the start of the time interval that contains the append e (see tick.Tick.CellStart). The rows that an append-only view
+// adds in one interval expire together. The result is 0 if no such view has a retention. It is also 0 while the cluster has a member of an
+// earlier release, which ignores these intervals, because all members must expire the same rows.
 func (a *Applier) startOfCell(e *log.Entry) int64 {
 	if a.temporal.leastRetention == 0 || a.hasOlderMembers {
 		return 0

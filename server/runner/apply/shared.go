@@ -68,7 +68,8 @@ func (c *commonEnds) refresh(o *tick.Options) {
 	}
 }
 
-// triggersOf returns the ivm.Program.Triggers of a view. A view that does not compile has none, because it does not run either.
+// triggersOf compiles a view, and returns the streams whose events make it emit final rows (ivm.Program.Triggers). It returns none for a view
+// that does not compile, because that view does not run either.
 func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) []delta.RelationID {
 	if p := compileIfValid(o, view, snap); p != nil {
 		return p.Triggers()

@@ -23,10 +23,10 @@ type temporalTopics struct {
 	snap *catalog.Snapshot
 	// events are the topics from which the events come, and tables those from which the joined tables are computed.
 	events, tables map[log.TopicID]bool
-	// alone are the topics to which each append is a tick of its own. They belong to the streams below a view that mergesWatermarks, and to
-	// the events of a temporal join whose result depends on the time.
+	// alone are the topics to which each append is a tick of its own. Their streams feed a view that combines the watermarks of several
+	// inputs (mergesWatermarks), or supply the events of a temporal join whose result depends on the time (dependsOnTime).
 	alone map[log.TopicID]bool
-	// readsClock caches ivm.Program.ReadsClock, for which a view must be compiled.
+	// readsClock caches whether a view's query uses now(), because the view must be compiled to find that out.
 	readsClock map[*catalog.Relation]bool
 	// leastRetention is the shortest retention of an append-only view, or 0 if none has one.
 	leastRetention time.Duration
@@ -61,7 +61,8 @@ func (t *temporalTopics) refresh(o *tick.Options) {
 }
 
 // dependsOnTime reports whether the result of a temporal join for an event depends on the time at which the event's tick ends. It does if
-// the join uses now(), or if the passing of time may change a view that it looks up. known has earlier entries of readsClock.
+// the join uses now(), or if the passing of time may change a view that it looks up. The map known is t.readsClock from before
+// the catalog changed.
 func (t *temporalTopics) dependsOnTime(o *tick.Options, join *catalog.Relation, known map[*catalog.Relation]bool) bool {
 	readsClock := func(view *catalog.Relation) bool {
 		reads, ok := known[view]

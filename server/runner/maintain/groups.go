@@ -42,6 +42,7 @@ func (g *group) extend(o *options, next group) bool {
 // group, it starts a new group, and the tick before t becomes a boundary at which steps must end. The caller holds the mutex.
 func (c *source) addToGroup(t *tick.Tick, size int64) {
 	s, next := c.o.scheduler, group{t.Span, t.Records, size}
+	// Retention divides time into intervals (cells), and rows expire alike in a replay only if no step spans two of them: see Tick.CellStart.
 	entersCell := t.CellStart != c.time.cellStart
 	c.time.cellStart = t.CellStart
 	isReplayed := !c.o.ReplayEnd.Less(t.To)

@@ -30,7 +30,7 @@ type timekeeping struct {
 	holds    definitionHolds
 	// arrival is the time, in Unix microseconds, from which retention is measured for the rows that views append in the latest tick.
 	arrival int64
-	// cellStart is the tick.Tick.CellStart of the latest tick.
+	// cellStart is the tick.Tick.CellStart of the latest tick: the start of the time interval whose rows expire together.
 	cellStart int64
 	streams   *ivm.StreamTracker
 }
@@ -58,9 +58,10 @@ func (c *source) listExpiring() {
 	c.time.expiring = slices.DeleteFunc(c.catalog.Timed(), func(r *catalog.Relation) bool { return !r.OnlyAdds() || r.Retention == 0 })
 }
 
-// noteArrival sets the time from which retention is measured for the rows that views append in a tick. The members of a cluster must expire
-// the same rows although their ticks differ. So they use the time of the first append after the last shared cut, where all members end a
-// tick. They use no time before the tick's cell, because a restore replays their log without the cuts.
+// noteArrival sets the time from which retention is measured for the rows that views append in the tick t. The members of a cluster must
+// expire the same rows although their ticks differ. They therefore all use the time of the first append after the last shared cut, a
+// Position at which every member ends a tick. The time is never before t.CellStart, the start of the interval whose rows expire together,
+// because a restore ignores the shared cuts and must expire the same rows too.
 func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:

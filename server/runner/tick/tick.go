@@ -66,10 +66,12 @@ type Tick struct {
 	Merged bool
 	// Began is the time of the first append.
 	Began time.Time
-	// CellStart is the columnar.StartOfCell of the times of all appends, or 0 if no append-only view has a retention. The rows of such a view
-	// are dated by their step, which differs in a replay. They still expire alike if no step leaves its cell.
+	// CellStart is the start of the time interval (see columnar.StartOfCell) that contains all of the tick's appends, or 0 if no view's rows
+	// expire. Rows that arrive in the same interval expire together. A row of an append-only view gets its time from its step, and a replay
+	// may end its steps elsewhere. The row still expires at the same time, provided that no step spans two intervals.
 	CellStart int64
-	// Span says whether a view may merge the tick with its neighbors. Moment has the tick's time, and what the views' watermarks need.
+	// Span says whether a view may merge the tick with its neighbors. Moment has the tick's time, and the facts from which views compute their
+	// watermarks.
 	Span   Span
 	Moment ivm.Moment
 	// Orders are the decisions that the log's writer has recorded in the tick's last append, such as which rows expire.

@@ -292,15 +292,17 @@ func (b *Backfill) storeDelta(d delta.Delta) error {
 	return b.staged.Stage(b.ctx, b.since, d)
 }
 
-// MustComputeInStep reports whether a view must be computed in the step of its definition instead of by a backfill. same is the task of the
-// view with its id, and old that of the view which it replaces; either may be nil. The reasons are:
-//   - The rows of a temporal join depend on the Position at which it begins.
-//   - Followers and replays must agree on which buckets of a finer tier (a downsampling view that this view reads) had expired.
-//   - A view that keeps the results of expired input needs the stored rows of old. A final view (emit = 'on_window_close') needs to know
-//     how much input old has taken.
-//   - Stored rows that are kept, or that are in an order or have fewer columns, cannot be compared in the background.
-//   - A state machine behind the watermark would keep all stored rows, since the rows that come meanwhile may not be late.
-//   - The coarser tiers that read old may have to be computed again in the same tick: see resetAfterInputFill.
+// MustComputeInStep reports whether a view cannot be backfilled in the background, and must instead be computed in the step that applies
+// its definition. The parameter same is the task of the existing view with the same id, and old is the task of the view that is being
+// replaced. Either may be nil. A backfill is ruled out in these cases:
+//   - The view has a temporal join, whose rows depend on the Position at which it begins.
+//   - The view reads a downsampling view with a retention. Followers and replays must agree on which time buckets had expired.
+//   - The view keeps the results of expired input, so it needs the stored rows of the replaced view.
+//   - The view has emit = 'on_window_close', so it needs to know how much input the replaced view has processed.
+//   - The stored rows must be kept, have a fixed order, or have fewer columns. They cannot be compared with the result in the background.
+//   - The view has a state machine that processes rows once the watermark has passed them. A backfill cannot advance the watermark,
+//     because rows that arrive meanwhile must not count as late, so the state machine would hold all stored rows.
+//   - Downsampling views read the replaced view, and may have to be computed again in the same tick: see resetAfterInputFill.
 func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bool {
 	v, o := b.view, b.view.o
 	if v.rel.KeepsRows {
