@@ -7,11 +7,18 @@ import "fmt"
 
 const censusQuery = "SELECT * FROM passing.census"
 
+// lookupOfClock joins each reading with a count that changes with the time alone, so that its rows show where ticks have ended.
+const lookupOfClock = `; CREATE TABLE passing.deadlines AS SELECT now() + i * interval '1 second' AS due FROM generate_series(1, 1000) i;
+	CREATE MATERIALIZED VIEW passing.ahead AS SELECT count(*) AS n FROM passing.deadlines WHERE due > now();
+	CREATE MATERIALIZED VIEW passing.seen AS SELECT n FROM readings JOIN lookup(passing.ahead) ON true`
+
 // censusDefinitions are the statements of the first and of the second operation "census".
 var censusDefinitions = []string{
-	fmt.Sprintf("CREATE SCHEMA passing; CREATE MATERIALIZED VIEW passing.recent WITH (retention = '%.0f seconds') AS TABLE readings", retention.Seconds()),
+	fmt.Sprintf("CREATE SCHEMA passing; CREATE MATERIALIZED VIEW passing.recent WITH (retention = '%.0f seconds') AS TABLE readings", retention.Seconds()) +
+		lookupOfClock,
 	`CREATE MATERIALIZED VIEW passing.census AS SELECT 'readings' AS input, count(*) AS n, sum(id) AS ids FROM readings
-		UNION ALL SELECT 'recent', count(*), sum(id) FROM passing.recent`,
+		UNION ALL SELECT 'recent', count(*), sum(id) FROM passing.recent
+		UNION ALL SELECT 'seen', count(*), sum(n) FROM passing.seen`,
 }
 
 func (r *run) hasCensus() bool { return r.censusStage == len(censusDefinitions) }
