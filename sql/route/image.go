@@ -39,7 +39,7 @@ const (
 	keptImages = 2
 )
 
-var errLargeImage = &duck.Unsupported{Reason: "a relation without a copy by column is too large for an image in memory"}
+var errLargeImage = &duck.Unsupported{Reason: "a relation that is not in the column store is too large for an image in memory"}
 
 // imageSerial generates the unique keys under which DuckDB caches images, the in-memory copies of relations.
 var imageSerial atomic.Uint64
