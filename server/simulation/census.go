@@ -8,7 +8,7 @@ import "fmt"
 const censusQuery = "SELECT * FROM passing.census"
 
 // lookupOfClock joins each reading with a count that changes with the time alone, so that its rows show where ticks have ended.
-const lookupOfClock = `; CREATE TABLE passing.deadlines AS SELECT now() + i * interval '1 second' AS due FROM generate_series(1, 1000) i;
+const lookupOfClock = `; CREATE TABLE passing.deadlines AS SELECT now() + 1.25 ^ i * interval '1 second' AS due FROM generate_series(1, 40) i;
 	CREATE MATERIALIZED VIEW passing.ahead AS SELECT count(*) AS n FROM passing.deadlines WHERE due > now();
 	CREATE MATERIALIZED VIEW passing.seen AS SELECT n FROM readings JOIN lookup(passing.ahead) ON true`
 
