@@ -73,6 +73,9 @@ func headerSize(data []byte, end bool) (int, error) {
 	if len(data) < fixed || string(data[:signatureBytes]) != binarySignature[:signatureBytes] {
 		return 0, errs.SQL(codes.BadCopyFileFormat, "COPY file signature not recognized")
 	}
+	if criticalFlags := binary.BigEndian.Uint16(data[signatureBytes:]); criticalFlags != 0 { // They change the format, as WITH OIDS did.
+		return 0, errs.SQL(codes.BadCopyFileFormat, "unrecognized critical flags in COPY file header")
+	}
 	extension := int64(binary.BigEndian.Uint32(data[signatureBytes+flagBytes:]))
 	isComplete := int64(len(data)-fixed) >= extension
 	switch {

@@ -135,7 +135,8 @@ func TestBinaryCopyRefusesAFileThatIsNotWhole(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (a text)")
 	const file = copySignature + "\x00\x01\x00\x00\x00\x01a" + "\xff\xff"
-	for input, want := range map[string]string{file: "", "": "22P04", file + file: "22P04", copySignature[:18] + "\x08abc": "22P04"} {
+	withOIDs := file[:12] + "\x01" + file[13:]
+	for input, want := range map[string]string{file: "", "": "22P04", file + file: "22P04", copySignature[:18] + "\x08abc": "22P04", withOIDs: "22P04"} {
 		for _, r := range []io.Reader{strings.NewReader(input), iotest.OneByteReader(strings.NewReader(input))} {
 			_, err := c.PgConn().CopyFrom(t.Context(), r, "COPY t FROM STDIN (FORMAT binary)")
 			if state(err) != want {

@@ -170,6 +170,9 @@ func (s *Changer) RestartSequences(ctx context.Context, st *plan.Truncate) error
 		return err
 	}
 	for _, rel := range list {
+		if !s.who().Owns(&rel.Access) {
+			return denied("must be owner of sequence %s", rel.Name)
+		}
 		if !rel.Temporary() {
 			if err := d.lockTable(rel, txn.ShareRowExclusive); err != nil {
 				return err

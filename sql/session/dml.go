@@ -156,7 +156,10 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		return 0, err
 	}
 	// Generated columns and BEFORE triggers change a row while it is written, and row security must check the final row.
-	checksAfterWrite := changesOnWrite(st.Table)
+	var checkFinalRow func(row.Row) error
+	if changesOnWrite(st.Table) {
+		checkFinalRow = func(r row.Row) error { return s.checkPolicies(ctx, st.Table, c.policies, ectx, r, forNewRow) }
+	}
 	inspectsEachRow := conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
 	canBatch := !inspectsEachRow && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
@@ -169,21 +172,17 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		if err != nil {
 			return err
 		}
-		if !checksAfterWrite {
+		if checkFinalRow == nil {
 			if err := s.checkPolicies(ctx, st.Table, c.policies, ectx, r, forNewRow); err != nil {
 				return err
 			}
 		}
 		updated = false
-		if r, err = w.Insert(ctx, r, conflict); err != nil || r == nil {
+		if r, err = w.InsertChecked(ctx, r, conflict, checkFinalRow); err != nil || r == nil {
 			return err
 		}
-		if checksAfterWrite {
-			policies := c.policies
-			if updated {
-				policies = c.conflict.policies
-			}
-			if err := s.checkPolicies(ctx, st.Table, policies, ectx, r, forNewRow); err != nil {
+		if updated && checkFinalRow != nil {
+			if err := s.checkPolicies(ctx, st.Table, c.conflict.policies, ectx, r, forNewRow); err != nil {
 				return err
 			}
 		}

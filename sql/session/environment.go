@@ -96,7 +96,11 @@ func (e *environment) Cursors() (out []pgcatalog.Cursor) {
 
 // LastValue returns the newest value of a sequence, or NULL if the sequence has produced none or cannot be read.
 func (e *environment) LastValue(sequence *catalog.Relation) row.Value {
-	v, err := e.s.callCounter(e.s.statementContext(), "pg_sequence_last_value", sequence, nil)
+	const function = "pg_sequence_last_value"
+	if e.s.checkSequencePrivilege(sequence, function) != nil {
+		return row.Null
+	}
+	v, err := e.s.callCounter(e.s.statementContext(), function, sequence, nil)
 	if err != nil {
 		return row.Null
 	}

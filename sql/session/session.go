@@ -229,7 +229,7 @@ func (s *Session) beginActivityWithTimeout(ctx context.Context, query string, ti
 	s.running.Lock()
 	s.running.cancel, s.running.ctx = cancel, ctx
 	a := &s.running.activity
-	a.Application, a.Role = s.parsedSettings().application, s.identify().session.Role.OID
+	a.Application = s.parsedSettings().application
 	a.State, a.Query, a.QueryStarted = "active", query, s.db.o.Clock.Now()
 	if s.tx == nil {
 		a.TxStarted = a.QueryStarted

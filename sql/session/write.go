@@ -149,7 +149,7 @@ func (c *onConflict) toConflict(ctx context.Context, s *frame, rel *catalog.Rela
 		}
 		*updated = true
 		if changesOnWrite(rel) {
-			return next, nil // The trigger may still change the row, so insertRows checks the policies afterwards.
+			return next, nil // Triggers and generated columns may still change the row, so insertRows checks the policies afterwards.
 		}
 		return next, s.checkPolicies(ctx, rel, c.policies, ectx, next, forNewRow)
 	}}

@@ -62,11 +62,22 @@ func (c *Conflict) takesIndex(x *catalog.Index) bool {
 // Insert adds a row, and fills its generated columns. If its key is taken, conflict says what to do, and a nil conflict fails with 23505.
 // Insert returns the row as it is afterwards, or nil if nothing was written.
 func (t *Table) Insert(ctx context.Context, r row.Row, conflict *Conflict) (row.Row, error) {
+	return t.InsertChecked(ctx, r, conflict, nil)
+}
+
+// InsertChecked is like Insert, but lets check refuse the row once BEFORE triggers and generated columns have completed it. That precedes the
+// search for a conflicting row. check may be nil.
+func (t *Table) InsertChecked(ctx context.Context, r row.Row, conflict *Conflict, check func(row.Row) error) (row.Row, error) {
 	if proceed, err := t.fireBefore(nil, nil, r); !proceed {
 		return nil, err
 	}
 	if err := t.validate(r); err != nil {
 		return nil, err
+	}
+	if check != nil {
+		if err := check(r); err != nil {
+			return nil, err
+		}
 	}
 	return t.insert(ctx, r, conflict)
 }

@@ -78,11 +78,16 @@ func (d *dependency) relation(r *catalog.Relation, on string) {
 		d.defaults(r.ID, on)
 	}
 	for i := range r.Columns {
-		for _, id := range r.Columns[i].Owns {
-			if s, ok := d.a.o.Catalog.ByID(id); ok {
-				d.defaults(id, d.a.Describe(s))
-				d.readers(s, d.a.Describe(s))
-			}
+		d.ownedSequences(r.Columns[i].Owns...)
+	}
+}
+
+// ownedSequences notes all that depends on the sequences that are dropped with a column, or with its identity.
+func (d *dependency) ownedSequences(ids ...delta.RelationID) {
+	for _, id := range ids {
+		if s, ok := d.a.o.Catalog.ByID(id); ok {
+			d.defaults(id, d.a.Describe(s))
+			d.readers(s, d.a.Describe(s))
 		}
 	}
 }
