@@ -130,6 +130,7 @@ func (g *aggregateCompiler) addOperator(a *op.Aggregate, set []int, label string
 	case g.c.derived.closesGroups(g.node):
 		operator, err = g.c.newClosingOperator(g.node, set, a)
 		label += onClose
+	// op.Folding computes each changed group once, after all batches of a large change, instead of once for each batch.
 	case g.c.derived.hasOrderedOperators && slices.ContainsFunc(g.calls, readsWholeGroup):
 		operator = op.NewFolding(a)
 		if len(set) == 0 {
@@ -142,6 +143,7 @@ func (g *aggregateCompiler) addOperator(a *op.Aggregate, set []int, label string
 		t.finalWatermarks.awaitTimeline(line)
 	}
 	s.wire = g.c.graph.Add(operator, label, g.in.wire)
+	// An aggregate by the key of a keyed stream is recorded, so that its other groups can be reused after a key is erased (bykey.go).
 	if events, group := findEventKey(g.node); events != nil && g.in.appendOnly {
 		g.c.timed.keyedAggregates = append(g.c.timed.keyedAggregates, keyedAggregate{s.wire, events, group})
 	}
@@ -197,6 +199,7 @@ func (g *aggregateCompiler) finish(s *nodeOutput, set []int, mask bool) (*nodeOu
 func (g *aggregateCompiler) addCall(c op.Call) int {
 	c.Result.Name = fmt.Sprintf("c%d", len(g.calls))
 	key := c.String()
+	// The text of an op.Fold call does not say which function it computes. The caller has just appended a description to g.folds.
 	if c.Kind == op.Fold {
 		key += g.folds[len(g.folds)-1]
 	}
@@ -222,12 +225,14 @@ func (g *aggregateCompiler) addColumns(es ...expr.Expr) ([]int, error) {
 // compileCall compiles one aggregate function of the query. It adds the columns for its arguments, the operator's calls, and an entry of
 // g.results.
 func (g *aggregateCompiler) compileCall(c *plan.AggregateCall) error {
+	// c.Growing says that each argument is only ever replaced by a value that includes it, so the call is treated as append-only too.
 	call := op.Call{Arg: -1, Filter: -1, AppendOnly: g.in.appendOnly || c.Growing}
 	if c.Filter != nil {
 		at, err := g.addColumns(c.Filter)
 		if err != nil {
 			return err
 		}
+		// While the guard is set, the arguments are computed only for the rows that pass the FILTER, so they cannot fail on other rows.
 		call.Filter, g.c.guard = at[0], g.in.column(at[0])
 		defer func() { g.c.guard = nil }()
 	}
@@ -238,6 +243,7 @@ func (g *aggregateCompiler) compileCall(c *plan.AggregateCall) error {
 	if kind, ok := extremes[c.Func.Name]; ok && !c.Args[0].Type().Has(row.ArrowOrder) {
 		return g.compileFirstOrLast(&plan.AggregateCall{Args: []expr.Expr{c.Args[0], c.Args[0]}, Typ: c.Typ}, kind, call)
 	}
+	// An aggregate with several arguments, or with a direct argument such as the fraction of percentile_cont, is computed from stored rows.
 	if len(c.Args) > 1 || len(c.Direct) > 0 {
 		return g.fold(c, call)
 	}
@@ -287,6 +293,7 @@ func (g *aggregateCompiler) compileSimpleCall(c *plan.AggregateCall, call op.Cal
 	case name == "bool_or":
 		g.results = append(g.results, aggregateResult{[]int{kind(op.BoolOr)}, firstColumn})
 	default:
+		// Any other aggregate is kept as bins with counts if it is a sketch, as a sum if it is additive, and otherwise as its stored rows.
 		if m, ok := c.Func.NewAccumulator(typesOf(c.Args), c.Typ).(expr.Mergeable); ok {
 			g.histogram(c, call, m)
 			break

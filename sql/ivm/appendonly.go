@@ -6,6 +6,7 @@ func (p *Program) IsStream() bool {
 	if !p.AppendOnly {
 		return false
 	}
+	// With the shape eventRows each row comes from one event, and with finalRows each row is emitted once, when the watermark has passed it.
 	shape := p.continuation().shape
 	return shape == eventRows || shape == finalRows
 }

@@ -42,6 +42,7 @@ func decodeArrived(part *catalog.Relation, changes processors.Batch) (_ processo
 	for i := 0; i < changes.Len() && err == nil; i++ {
 		var one row.Row
 		switch {
+		// Deletes and the rows of other parts are skipped.
 		case changes.Weight(i) <= 0 || row.PeekArrow(changes.Rows.Column(idField), i, row.T(row.Int8)).Int() != int64(part.ID&^arrivedBit):
 		case value(keyField, i) == catalog.WatermarksKey:
 			err = json.Unmarshal([]byte(value(rowField, i)), &watermarks)
@@ -68,6 +69,7 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 		// the new rows, and does not move the watermarks. A second, empty run then advances them.
 		before, after := row.Row{row.NewInt(int64(added.Len()))}, row.Row{row.NewInt(0)}
 		for column, at := range watermarks {
+			// op.Before precedes all times, so it moves no watermark.
 			before = append(before, row.NewInt(int64(column)), row.NewInt(op.Before))
 			after = append(after, row.NewInt(int64(column)), row.NewInt(at))
 		}

@@ -106,6 +106,7 @@ func (p *Program) MayExceed() bool {
 // Discard frees the state of a Program that will not be stepped again. Fields that describe the view, such as Output and Key, remain valid.
 func (p *Program) Discard(reason error) {
 	p.graph.Discard(reason)
+	// The remaining lines drop everything that refers to operators or holds rows, so that their memory can be collected.
 	p.timed.thresholds, p.timed.history = nil, nil
 	if t := p.timed.tier; t != nil {
 		t.buckets, t.expired = &op.Buckets{}, processors.Batch{}

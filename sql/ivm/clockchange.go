@@ -38,9 +38,11 @@ func withLocalTimes(n plan.Node) plan.Node {
 // It returns that timestamp argument, or nil for any other expression.
 func shiftedArgument(e expr.Expr) expr.Expr {
 	arg, buckets := monotonicArg(e)
+	// A time bucket is not a shift, and a date has no time of day for a clock change to move.
 	if arg == nil || buckets || arg.Type().OID == row.Date {
 		return nil
 	}
+	// A shift by a fixed length, such as '5 minutes', is the same in every time zone. So is any shift of a timestamp without time zone.
 	if rest, _ := withoutShift(e); rest != e || e.Type().OID == row.Timestamp && arg.Type().OID == row.Timestamp {
 		return nil
 	}
@@ -55,6 +57,7 @@ func acrossClockChanges(least expr.Expr) (_ expr.Expr, err error) {
 		if arg == nil || err != nil {
 			return e
 		}
+		// shift is e as a function of its timestamp argument, which it reads as column 0.
 		var shift expr.Evaluator
 		shift, err = expr.Compile(rewrite(e, func(x expr.Expr) expr.Expr {
 			if x == arg {
@@ -74,6 +77,7 @@ func leastFrom(shift expr.Evaluator) func(*expr.Ctx, []row.Value) (row.Value, er
 		if err != nil || now.IsNull() {
 			return now, err
 		}
+		// after returns the value of shift for a time that is micros later, or op.Never, which follows all times, if that fails.
 		after := func(micros int) int64 {
 			if v, err := shift(ctx, row.Row{row.NewTimestamp(addSaturating(args[0].Int(), int64(micros)))}); err == nil {
 				return v.Int()

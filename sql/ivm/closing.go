@@ -23,6 +23,7 @@ func (d *deriver) closesGroups(n *plan.Aggregate) bool {
 	if !d.final {
 		return false
 	}
+	// All rows of a session arrive in the step in which it closes, so a group that lies within one session is complete then.
 	if d.groupsSessions(n) != nil {
 		return d.propertiesOf(n.Input).appendOnly()
 	}
@@ -58,6 +59,7 @@ func (d *deriver) groupsSessions(n *plan.Aggregate) *sessionGroups {
 	if d.overWholeSessions(n) {
 		return &sessionGroups{sessions: n.Input, start: len(n.Groups) - 1}
 	}
+	// A GROUP BY expression that some grouping set lacks is replaced by NULL, so that findSessions cannot rely on it.
 	groups := slices.Clone(n.Groups)
 	for i, g := range groups {
 		if !inAllSets(n, i) {
@@ -126,6 +128,7 @@ func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggreg
 		seen[name] = true
 		w.awaitSources(g, map[*frontierValue]bool{})
 		w.addDueCheck(g, window.Due)
+		// w.waits lets CREATE OR REPLACE check that a new query closes its windows at the same watermarks (waits.go).
 		if bucket.Type().OID == row.Date {
 			w.waits = append(w.waits, watermarkWait{kind: byDate, frontier: g})
 		} else if !n.Panes {
@@ -163,6 +166,7 @@ func (d *deriver) overWholeSessions(n *plan.Aggregate) bool {
 	if !d.closesSessions(n.Input) || n.Sets != nil {
 		return false
 	}
+	// The session's start is the input's last column. The groups must be exactly the session's keys followed by that column.
 	start := plan.ColumnAt(n.Input, len(n.Input.Columns())-1)
 	return slices.EqualFunc(n.Groups, append(slices.Clip(sessionsOf(n.Input).PartitionBy), start), expr.Equal)
 }
@@ -184,12 +188,15 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)
+	// noteSessionChecks has recorded the expressions that the nodes above compute for each event. They are also evaluated when the event
+	// arrives, so that an error shows before the session closes.
 	check := earlyCheck{computed: c.sessionChecks[n.Input]}
 	delete(c.sessionChecks, n.Input)
 	s, err := c.compile(n.Input, columnsOf(kept, slices.Concat(plan.Exprs(n), check.computed)...))
 	if err != nil {
 		return nil, err
 	}
+	// The arguments of the call are the event time and the gap. The time is computed together with the keys, as the last of them.
 	s, keys, err := c.addGroupKeys(s, append(slices.Clip(call.PartitionBy), call.Args[0]))
 	if err != nil {
 		return nil, err
@@ -214,6 +221,7 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, err
 	if sessions, err = op.NewSessions(s.schema, spec); err != nil {
 		return nil, err
 	}
+	// The output has the kept input columns, then the session's start (the node's column width), and then its last time if that is needed.
 	out := &nodeOutput{columnIndex: map[int]int{width: len(kept)}, schema: sessions.Schema()}
 	out.appendColumns(s, sortedColumns(kept), 0)
 	out.types = append(out.types, call.Typ)

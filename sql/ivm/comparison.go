@@ -33,6 +33,7 @@ func (d *deriver) comparisonOf(n *plan.Join, need map[int]bool) *threshold {
 		return nil
 	}
 	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
+	// The operands are swapped if the subquery is written first, so that t.value is the row's value and t.limit is the subquery's.
 	if _, right := sidesOf(columnsOf(nil, t.value), width); len(right) > 0 {
 		t = &threshold{t.limit, t.value, commutedOperator[t.operator]}
 	}
@@ -113,6 +114,7 @@ func (c *compiler) comparison(n *plan.Join, t *threshold, need map[int]bool) (*n
 	if err != nil {
 		return nil, err
 	}
+	// A subquery without a row has the value NULL, so no row passes the filter then.
 	spec.None = t.limitKey(row.Null)
 	spec.LimitKeyOf = func(rec arrow.Record, i int) []byte {
 		return t.limitKey(row.PeekArrow(rec.Column(limit.columnIndex[0]), i, typ))

@@ -39,6 +39,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 	if err := checkRecords(n, need); err != nil {
 		return nil, err
 	}
+	// lower rewrites the node into a form that has an operator, and caches the result. noteSessionChecks records the expressions that are
+	// to be evaluated early, when an event enters a session window below this node (earlychecks.go).
 	c.noteSessionChecks(c.derived.lower(n))
 	ofTier := c.timed.tier != nil && n == c.timed.tier.node // This is tested before lower, which may return a copy of the node.
 	switch n := c.derived.lower(n).(type) {
@@ -47,6 +49,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 	case *plan.Values:
 		return c.values(n)
 	case *plan.Filter:
+		// A filter on a rank, such as WHERE row_number() <= 10, becomes a top-k together with its window function.
 		if b := c.derived.rankBound(n); b != nil {
 			return c.topRanks(b, need)
 		}
@@ -57,6 +60,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 	case *plan.Project:
 		return c.projection(n, need)
 	case *plan.Join:
+		// A filter such as ts > now() - interval '1 hour' has been rewritten into a join with the clock (now.go).
 		if t := thresholdOf(n); t != nil {
 			return c.threshold(n, t, need)
 		}
@@ -73,6 +77,7 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 		return c.setOperation(n)
 	case *plan.With:
 		for _, b := range n.Bindings {
+			// Recursion is not incremental in a view from before catalog.WatermarkSemantics, or in one with emit = 'on_window_close'.
 			if b.Recursive != nil && (!c.derived.hasOrderedOperators || c.derived.final) {
 				return nil, unsupported("recursion")
 			}
@@ -84,6 +89,8 @@ func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err e
 	case *plan.CTEScan:
 		return c.cte(n)
 	case *plan.Window:
+		// A Window node may form session windows, add the time of each session's last event, or have functions that wait for the watermark.
+		// compileWindow handles all other window functions.
 		if sessionsOf(n) != nil {
 			return c.sessions(n, need)
 		}
@@ -148,6 +155,7 @@ func (c *compiler) scan(n *plan.Scan, need map[int]bool) (*nodeOutput, error) {
 	}
 	s.schema = arrow.NewSchema(fields, nil)
 	id := n.Relation.ID
+	// A scan of late_rows() reads a pseudo-relation that has only the rows which arrive behind the stream's watermark.
 	if n.Late {
 		if err := c.readLate(n); err != nil {
 			return nil, err

@@ -52,6 +52,7 @@ type continuation struct {
 // continuation classifies the view's rows, and finds their key columns and their time bucket.
 func (p *Program) continuation() *continuation {
 	c := &continuation{bucket: -1}
+	// A view of class Recompute has no rewritten plan, and keeps noShape.
 	if p.node == nil {
 		return c
 	}
@@ -61,12 +62,14 @@ func (p *Program) continuation() *continuation {
 		return c
 	case c.findGroups(p.node):
 		c.shape = groupedRows
+	// A view from before catalog.StreamSemantics counts as having single events only if it has no unique key.
 	case p.AppendOnly && (p.Key == nil || p.options.Semantics >= catalog.StreamSemantics):
 		c.shape = eventRows
 		return c
 	default:
 		c.findBuckets(p)
 	}
+	// The time bucket is the first key that is a bucket and sorts by time, unless the view's retention expires rows by another such key.
 	for _, i := range c.keys {
 		t := columnTimeline(p.node, i)
 		isOrderedBucket := t != nil && t.bucketed && !t.unordered
@@ -128,6 +131,8 @@ func (c *continuation) findGroups(n plan.Node) bool {
 		default:
 			return false
 		}
+		// The grouping keys are the first columns of n. A column of the view is a key if it reads some of them and no aggregate.
+		// shown collects the grouping keys that the view has unchanged.
 		groups, shown := len(groupsOf(n)), map[int]bool{}
 		for i, e := range columns {
 			if len(columnsOf(nil, e)) > 0 && !plan.ReadsFrom(groups, []expr.Expr{e}) {
@@ -195,6 +200,8 @@ func (p *Program) Continues(old *Program, columns int) error {
 			// old view has already emitted, and drop it.
 			return fmt.Errorf("its rows wait for partners, and the new query reads other streams")
 		}
+	// The next three cases are for final rows that cannot be replayed in that way. hasSequence says that an operator holds single rows until the
+	// watermark has passed them.
 	case was.shape == finalRows && (old.timed.hasSequence || p.timed.hasSequence):
 		return fmt.Errorf("they do not tell which events were late, or still wait for the watermark or for a partner")
 	case was.shape == finalRows && len(old.timed.lookupStreams) > 0:

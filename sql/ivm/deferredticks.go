@@ -44,6 +44,7 @@ func (t *StreamTracker) Defer(snap *catalog.Snapshot, now time.Time, stream delt
 	}
 	l.progress = &StreamProgress{Stream: stream, ready: make(chan struct{})}
 	t.deferred[stream] = l
+	// t.last is the Streams that callers may still hold, so it is copied before the placeholder is entered.
 	t.last = slices.Clone(t.last)
 	t.last[i] = l.progress
 	return &DeferredTick{l, t.now}

@@ -27,6 +27,7 @@ type earlyCheck struct{ computed, exemptions []expr.Expr }
 // records them, so that they are also computed when the event arrives, before its session closes.
 func (c *compiler) noteSessionChecks(n plan.Node) {
 	computed := argumentsOf(n)
+	// The loop descends to the node that forms the sessions, and rewrites the expressions in terms of each node's input.
 	for c.derived.watermarkSemantics && len(computed) > 0 && !plan.HasSubquery(n) {
 		n = n.Inputs()[0]
 		switch n := n.(type) {
@@ -41,10 +42,12 @@ func (c *compiler) noteSessionChecks(n plan.Node) {
 			}
 			computed = slices.DeleteFunc(computed, func(e expr.Expr) bool { return subtractSize(maxCheckSize, e) < 0 })
 		case *plan.Window:
+			// An expression that reads a result of this node cannot be computed when the event arrives.
 			computed = slices.DeleteFunc(computed, func(e expr.Expr) bool { return plan.ReadsFrom(len(n.Input.Columns()), []expr.Expr{e}) })
 			if c.derived.closesSessions(n) {
 				c.sessionChecks[n.Input] = append(c.sessionChecks[n.Input], slices.DeleteFunc(computed, isLeaf)...)
 			}
+			// The descent continues only through window functions whose partitions each lie within one session.
 			if !c.derived.propertiesOf(n).bySession {
 				return
 			}
@@ -93,11 +96,14 @@ func argumentsOf(n plan.Node) (list []expr.Expr) {
 // for each row that satisfies no other variable's condition.
 func checkOfMatch(n *plan.Match) (check earlyCheck) {
 	first := slices.IndexFunc(n.Steps, func(s plan.PatternStep) bool { return s.Kind != plan.StepEnter })
+	// There is no check unless the pattern must begin with one variable. A variable without a DEFINE condition accepts every row.
 	if first < 0 || n.Steps[first].Kind != plan.StepRow || slices.Contains(n.Define, nil) {
 		return check
 	}
 	for variable, cond := range n.Define {
 		isLocal := true
+		// Each column of the condition is a row reference, such as a.price, which is replaced by its expression over the input row.
+		// isLocal stays true if all references read the row that is being tested.
 		cond = plan.Substitute(cond, func(c *expr.Column) expr.Expr {
 			r := n.Reads[c.Index-n.ReadColumn(0)]
 			readsOtherRow := r.Aggregate != nil || r.First || r.Offset != 0 || r.Shift != 0
@@ -108,6 +114,7 @@ func checkOfMatch(n *plan.Match) (check earlyCheck) {
 			return r.Value
 		})
 		switch {
+		// The columns from ClassifierColumn on, such as CLASSIFIER() and MATCH_NUMBER(), are known only during the search.
 		case !isLocal || plan.ReadsFrom(n.ClassifierColumn(), []expr.Expr{cond}):
 			return earlyCheck{}
 		case variable == n.Steps[first].Variable:
@@ -171,6 +178,7 @@ func (e *earlyChecker) check(rec arrow.Record, from, to int64) error {
 	case err == nil:
 		result.Release()
 		return nil
+	// An error that no row's data has caused, such as a lack of memory, is returned at once.
 	case processors.DataError(err) == nil:
 		return err
 	case to-from > 1:

@@ -205,7 +205,7 @@ func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling boo
 	}
 }
 
-// silentTimeAt returns the event time that silent partitions count as having reached at a time of the log. It also returns how many of the
+// silentTimeAt returns the event time that silent partitions count as having reached at the log's time now. It also returns how many of the
 // samples in s.samples are older than the idle timeout by then.
 func (s *eventStream) silentTimeAt(now int64) (settled int64, samples int) {
 	settled = s.silentTime
@@ -239,13 +239,14 @@ func (s *eventStream) partition(index int32) *timeProgress {
 	return &s.partitions[index]
 }
 
-// minPartitionTime returns the event time that all partitions will have reached at a time of the log, if no more rows arrive.
+// minPartitionTime returns the event time that all partitions will have reached at the log's time now, if no more rows arrive.
 func (s *eventStream) minPartitionTime(now int64) int64 {
 	if s.isSharded {
 		return s.reached
 	}
 	settled, _ := s.silentTimeAt(now)
 	least := s.minOpenTxnTime(now)
+	// A partition that has never had a row may be missing from s.partitions, and counts as silent.
 	if int64(len(s.partitions)) < max(s.rules.partitions, 1) {
 		least = min(least, settled)
 	}
@@ -258,8 +259,9 @@ func (s *eventStream) minPartitionTime(now int64) int64 {
 	return max(s.reached, least)
 }
 
-// reachedAt returns the event time that the stream will have reached at a time of the log, if no more rows arrive.
+// reachedAt returns the event time that the stream will have reached at the log's time now, if no more rows arrive.
 func (s *eventStream) reachedAt(now int64) int64 {
+	// The event time of an idle stream advances from its newest event by as much as the log's time has since the last activity.
 	if s.isIdle(now) && !s.isSharded && s.overall.newest != op.Before {
 		return max(s.reached, min(s.overall.newest+now-s.overall.activeAt, s.minOpenTxnTime(now)))
 	}
@@ -303,6 +305,7 @@ func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
 		if t < watermark {
 			late++
 		}
+		// Under the legacy rules, a late row does not count as activity of its partition.
 		if t <= plausible && (t >= watermark || !s.rules.isLegacy()) {
 			newest = max(newest, t)
 		}
@@ -367,6 +370,7 @@ func (s *eventStream) observeStored(times arrow.Array, now int64) {
 		t := op.TimeAt(times, i)
 		if t <= plausible {
 			s.silentTime = max(s.silentTime, t)
+			// A time that is at most an hour too far ahead is kept, because it may be plausible by the time that the backfill ends.
 		} else if t <= plausible+time.Hour.Microseconds() && len(s.futureTimes) < maxFutureTimes {
 			s.futureTimes = append(s.futureTimes, t)
 		}
@@ -396,6 +400,7 @@ func (s *eventStream) initProgress(streams Streams, now int64) {
 	known, incomplete := streams.decode(s.id)
 	if incomplete && stored > known.overall.newest {
 		known.overall.newest = stored
+		// In a tracked stream with several partitions, a sample delays the stored time by one idle timeout. Otherwise it applies at once.
 		if _, isTracked := streams.find(s.id); isTracked && s.rules.partitions > 1 {
 			known.samples = append(known.samples, timeProgress{stored, now})
 		} else {

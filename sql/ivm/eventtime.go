@@ -65,6 +65,7 @@ type timeBase struct {
 }
 
 func eventTimesOf(n *plan.Scan) (t eventTimes) {
+	// A stream with a watermark has one event-time column. An append-only view lists the columns whose watermarks it passes on.
 	columns := n.Relation.EventTimes
 	_, watermarked := plan.Watermark(n.Relation)
 	if watermarked {
@@ -166,10 +167,13 @@ func (t *eventTimes) closedBy(columns []int) eventTimes {
 // of e. e is an expression over the columns of n.
 func (t *eventTimes) releasedAt(n plan.Node, e expr.Expr, lag int64) eventTimes {
 	awaited, _ := t.find(n, e)
+	// bucket is e as a function of its base time, without a constant shift such as the one that turns window_start into window_end.
 	bucket, _ := withoutShift(awaited.lowerBound)
 	out := eventTimes{columns: map[int]eventTime{}, bases: slices.Clone(t.bases)}
 	own := &out.bases[awaited.base]
 	own.frontier = own.frontier.withLag(lag)
+	// A column keeps a watermark in two cases. It may be computed from bucket alone. Or, if bucket is the base time itself, it may come from
+	// a time that is at most gap earlier, and its watermark is then that much further behind. The other columns are no longer event times.
 	for column, time := range t.columns {
 		gap, near := t.bases[time.base].gaps[awaited.base]
 		switch {
@@ -202,6 +206,8 @@ func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTi
 	if !ok || !bounded {
 		return out
 	}
+	// The delay has a bound only for the base time of e, and for the times that are at most a known gap before it. Their watermarks are
+	// capped by other, less that distance. All other watermarks stay loose.
 	for i, base := range t.bases {
 		if gap, near := base.gaps[awaited.base]; near || i == awaited.base {
 			out.bases[i].frontier = leastOf(base.frontier, other.withLag(ahead+gap))
@@ -258,6 +264,7 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 	}
 	first := [2]int{0, len(times[0].bases)} // This is where each side's bases begin among those of the join.
 	out := eventTimes{columns: map[int]eventTime{}}
+	// The event times of both sides are concatenated, with their column and base indexes renumbered for the joined row.
 	for side, shift := range []int{0, len(n.Left.Columns())} {
 		for column, time := range times[side].columns {
 			time.base += first[side]
@@ -272,6 +279,7 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 			out.bases = append(out.bases, base)
 		}
 	}
+	// A join condition that bounds the distance between two base times holds in every joined row, so it is recorded as their gap.
 	for side, b := range bounds {
 		if b == nil {
 			continue
@@ -288,6 +296,7 @@ func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTime
 // addGap records that, in every row, the event time t.bases[earlier] precedes t.bases[later] by at most gap microseconds. It also records the
 // bounds that follow by transitivity.
 func (t *eventTimes) addGap(earlier, later int, gap int64) {
+	// beyond has later itself and the times for which it has a gap. The loop adds up the gaps along each path i, earlier, later, other.
 	beyond := maps.Clone(t.bases[later].gaps)
 	beyond[later] = 0
 	for i, base := range t.bases {

@@ -78,6 +78,7 @@ func (t *timedCircuit) stepGraph(ctx context.Context, inputs map[delta.RelationI
 	}
 	out, err := t.Circuit.Step(processors.WithFaults(ctx, func(f processors.Fault) error {
 		switch {
+		// A weight that is not positive retracts an earlier fault, and is only passed on.
 		case f.Weight <= 0:
 		case t.isRowByRow: // findFailed identifies the events after the step.
 			failed = true
@@ -111,6 +112,7 @@ func (t *timedCircuit) noteFault(f processors.Fault) {
 	case held && t.scanCounts[in.Relation] == 1 && t.finalWatermarks.replayEnd == nil:
 		i := slices.IndexFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
 		t.noteFailed(idOf(t.eventInputs[i], in.Rows, in.Index), 1)
+	// A corrected query cannot repair any other failure, so it is counted under the zero id.
 	default:
 		t.noteFailed(EventID{}, 1)
 	}
@@ -121,6 +123,7 @@ func (t *timedCircuit) noteFault(f processors.Fault) {
 func (c *watermarkTracker) hasClosed(event processors.InputRow) bool {
 	s := c.streams[0]
 	time, watermark := op.TimeAt(event.Rows.Column(s.column), event.Index), s.watermark.Old
+	// During a replay, the windows that count as emitted are those that are closed at its end.
 	if c.replayEnd != nil {
 		watermark = c.replayEnd(s)
 	}
@@ -189,6 +192,7 @@ func (c *watermarkTracker) holdAt(event processors.InputRow) (held bool) {
 		}
 		s.earliestFailure = min(s.earliestFailure, op.TimeAt(event.Rows.Column(s.column), event.Index), op.Never-1) // An event without a time is noted too.
 		held = held || s.earliestFailure >= s.watermark.Old
+		// A replay must reach the stored watermarks, so the stream's watermark is lowered only outside a replay.
 		if c.replayEnd == nil {
 			s.watermark.New = max(s.watermark.Old, min(s.watermark.New, s.earliestFailure))
 		}

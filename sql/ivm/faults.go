@@ -42,6 +42,7 @@ func (n naming) describe(rec arrow.Record, i int) string {
 // withNaming returns a copy of s with the columns by which an error message identifies a failing row. These are the columns of the plan
 // node's key if s has all of them, and otherwise the first columns. cols are the node's columns.
 func (s *nodeOutput) withNaming(cols []plan.Column) *nodeOutput {
+	// shown reports whether s has a column of the node, and that column is not the internal row id.
 	shown := func(col int) bool {
 		place, ok := s.columnIndex[col]
 		return ok && place < len(s.types) && col < len(cols) && cols[col].Name != rows.IDColumn
@@ -104,6 +105,7 @@ func windowArguments(calls []plan.WindowCall) (list []expr.Expr) {
 		}
 		// The constant is a dummy argument, so that the FILTER condition is evaluated even for a call such as count(*).
 		for _, e := range append([]expr.Expr{expr.Bigint(0)}, c.Args...) {
+			// A plain column or constant cannot fail, and is left out. IS NULL reduces the value to a Boolean, because only an error matters.
 			if e = nullUnless(c.Filter, e); len(expr.Children(e)) > 0 {
 				list = append(list, &expr.IsNull{Arg: e})
 			}

@@ -35,11 +35,14 @@ func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Sour
 	if p.Class == Recompute { // Such a view runs its whole query, which reads the relations itself.
 		return p.graph.Fill(ctx, at, func(delta.RelationID, []int, func(processors.Batch) error) error { return nil }, yield)
 	}
+	// After Resume, the view replays its stored events without emitting their rows again (resume.go).
 	if p.timed.resumption != nil {
 		return p.timed.resume(ctx, at, read, yield)
 	}
+	// After TakeMissed, the view merges the events that it has missed during a stop into its stored rows (missed.go).
 	if h := p.timed.history; h != nil && h.missed != nil {
 		return p.timed.fillWithMissed(ctx, at, read, yield)
 	}
+	// The wrappers read the shards' partial results if the view has those, and omit events whose lookup() cannot be repeated.
 	return p.timed.fill(ctx, at, p.timed.withoutJoinedEvents(p.timed.withArrived(read)), yield)
 }

@@ -80,6 +80,7 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 		run:           j.joinNext,
 		eventLifetime: op.Never,
 	}
+	// Each needed output column gets a column in the merged rows, which is NULL in the rows of the other side.
 	for _, column := range sortedColumns(need) {
 		name, typ := n.Cols[column].Name, n.Cols[column].Type
 		if column < j.width {
@@ -89,6 +90,7 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 		}
 		q.read[j.places[column]] = true
 	}
+	// Both sides share one column for each join key, and one for the time.
 	for i, left := range keys.left {
 		typ, _ := keyType(left.Type(), keys.right[i].Type())
 		q.partitionBy = append(q.partitionBy, both.add("", row.T(typ.OID), left, keys.right[i]))
@@ -97,14 +99,17 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 	truth := func(b bool) expr.Expr { return &expr.Const{Value: row.NewBool(b), Typ: row.T(row.Bool)} }
 	isRight := both.add("", row.T(row.Bool), truth(false), truth(true))
 	j.isRight, q.read[isRight.Index] = isRight.Index, true
-	// Rows with the same time must be ordered so that they match only if the comparison is not strict. The right rows therefore come first
-	// in a non-strict join that looks back, and in a strict join that looks ahead.
+	// The rows of both sides are merged into one sequence, in which a left-side row matches the nearest right-side row before it (when the join
+	// looks back) or after it (when the join looks ahead). Rows with equal times must match only if the comparison is not strict. At equal
+	// times, the right side therefore sorts first in a non-strict join that looks back, and in a strict join that looks ahead.
 	q.order = []plan.SortKey{{Expr: isRight, Desc: n.Order[0].Desc != n.Strict}}
+	// The join's remaining sort keys choose among right-side rows with equal times.
 	for _, k := range n.Order[1:] {
 		k.Expr = both.add("", k.Expr.Type(), nil, k.Expr)
 		q.order = append(q.order, k)
 	}
 	q.input = both.union(n)
+	// A join that looks back replaces joinNext by joinLatest, and keeps one whole merged row for each join key between calls.
 	if n.Order[0].Desc {
 		q.run, q.carryWidth = j.joinLatest, len(both.cols)
 	} else {
@@ -124,6 +129,7 @@ type asOfMachine struct {
 	lookahead int64
 }
 
+// emit emits the join of the left-side row p.rows[i] with the right-side row right. It uses out as its buffer.
 func (j *asOfMachine) emit(p *partition, out row.Row, i int, right row.Row) error {
 	for column, place := range j.places {
 		if column < j.width {
@@ -158,6 +164,7 @@ func (j *asOfMachine) joinLatest(_ context.Context, p *partition) error {
 func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 	out := make(row.Row, j.columns)
 	for {
+		// The first p.Drop rows are finished. waiting counts the left-side rows between them and the next right-side row, which is their match.
 		waiting := slices.IndexFunc(p.rows[p.Drop:], func(r row.Row) bool { return r[j.isRight].Bool() })
 		if waiting < 0 {
 			return j.emitUnmatched(p, out)
@@ -174,6 +181,7 @@ func (j *asOfMachine) joinNext(_ context.Context, p *partition) error {
 // emitUnmatched emits the waiting left rows for which no partner can come any more.
 func (j *asOfMachine) emitUnmatched(p *partition, out row.Row) error {
 	for ; j.lookahead != op.Never && p.Drop < len(p.rows); p.Drop++ {
+		// last is the latest time that a match can have. Setting p.Wake asks for another call once the watermark has passed that time.
 		if last := addSaturating(p.Times[p.Drop], j.lookahead); last >= p.watermark {
 			p.Wake = last
 			break

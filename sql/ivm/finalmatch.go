@@ -53,6 +53,7 @@ func (d *deriver) match(n *plan.Match) properties {
 	return p
 }
 
+// repeatsWithoutBound reports whether the compiled pattern has a backward jump, which is a loop such as that of A+ or A*.
 func repeatsWithoutBound(n *plan.Match) bool {
 	for i, step := range n.Steps {
 		if step.Kind == plan.StepJump && step.To < i {
@@ -141,6 +142,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
 			env := expr.InZone(zone)
 			p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
+			// After a data error, the rows that the search has finished are dropped, one row is reported as a fault, and the search goes on.
 			for p.canSkipRow(err) {
 				p.dropFirst(p.Drop)
 				suspects.skipFailure(env, p, &progress, err)
@@ -149,6 +151,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 			if err != nil {
 				return stopOnRunaway(err)
 			}
+			// The count of matches is kept only if the query reads MATCH_NUMBER().
 			if !numbered {
 				progress.Matches = 0
 			}

@@ -54,6 +54,7 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	if s := d.findSessions(n.Input, call.PartitionBy); s != nil {
 		return &finalWindow{time: call.PartitionBy[s.start], awaitsWholePartition: true, sessions: s.sessions}
 	}
+	// whole is the fallback, in which the rows wait for a time window in PARTITION BY. It stays nil if there is no such window.
 	var whole *finalWindow
 	if i := slices.IndexFunc(call.PartitionBy, func(e expr.Expr) bool { return in.hasStrictFrontier(n.Input, e) }); i >= 0 {
 		whole = &finalWindow{time: call.PartitionBy[i], awaitsWholePartition: true}
@@ -70,6 +71,8 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 	if whole == nil {
 		return w
 	}
+	// Both ways are possible here. Rows are emitted one by one only if no frame reads later rows or keeps all earlier rows, and if the
+	// partition's window can be computed from the time in ORDER BY, so that the partition's state can be dropped when it closes.
 	time, _ := in.find(n.Input, w.time)
 	window, _ := in.find(n.Input, whole.time)
 	looksAhead := w.following > 0 || w.followingRows > 0
@@ -108,6 +111,7 @@ func (w *finalWindow) includeFrame(call *plan.WindowCall, zoned bool) bool {
 	case name == "lag" || name == "lead":
 		b := shiftOf(call)
 		frame.Mode, bounds = plan.Rows, []plan.Bound{b}
+		// With IGNORE NULLS the row that is read may be any distance away. That is accepted for earlier rows, but not for later ones.
 		if rows, ok := rowOffset(b); !ok || call.IgnoreNulls && rows > 0 {
 			return false
 		} else if call.IgnoreNulls {
@@ -128,6 +132,7 @@ func (w *finalWindow) includeFrame(call *plan.WindowCall, zoned bool) bool {
 			w.precedingRows, w.followingRows = max(w.precedingRows, -rows), max(w.followingRows, rows)
 		case frame.Mode == plan.Range && timed && w.time.Type().OID != row.Date:
 			w.preceding, w.following = max(w.preceding, slack-micros), max(w.following, micros+slack)
+		// Any other bound before the current row is treated as UNBOUNDED PRECEDING.
 		case b.Kind < plan.CurrentRow:
 			w.unboundedFunc = name
 		default:
@@ -168,9 +173,11 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	width := len(n.Input.Columns())
 	m := &windowMachine{finalWindow: w, width: width, columns: len(n.Cols), framed: &subplan{timed: c.timed}, timed: c.timed}
 	read, _ := sidesOf(need, width)
+	// part collects the calls that the row executor computes. The carry begins with one value, which counts the emitted rows that are kept.
 	part := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Input.Columns())}}
 	q := machineSpec{input: n.Input, partitionBy: n.Calls[0].PartitionBy, time: w.time, order: n.Calls[0].OrderBy, checks: windowArguments(n.Calls),
 		output: n.Cols, need: need, carryWidth: 1, run: m.run, sessions: w.sessions}
+	// Under a filter such as WHERE row_number() <= 10, the operator needs to keep only the first rows of each partition.
 	if b := c.rankBound; b != nil && b.window == n && w.awaitsWholePartition {
 		q.bound = &op.RankBound{Ranking: b.spec.Ranking, Limit: b.spec.Limit}
 	}
@@ -186,6 +193,7 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	}
 	var names []string
 	for i, call := range n.Calls {
+		// The operator does the partitioning, so the calls see one partition at a time.
 		call.PartitionBy = nil
 		names = append(names, call.Func.Name)
 		read = columnsOf(read, plan.Exprs(&plan.Window{Calls: []plan.WindowCall{call}})...)
@@ -306,6 +314,7 @@ func (m *windowMachine) rejectFramed(ctx context.Context, p *partition, done int
 // countReady returns the number of leading rows whose frames are complete. If there are running functions, such as running totals, it does not
 // separate rows with the same event time.
 func (m *windowMachine) countReady(p *partition) int {
+	// A frame is complete once followingRows later rows have come, and the watermark is more than m.following past the row's time.
 	ready := max(len(p.rows)-int(m.followingRows), 0)
 	ready = sort.Search(ready, func(i int) bool { return p.Times[i] >= subSaturating(p.watermark, m.following) })
 	for len(m.running) > 0 && ready > 0 && ready < len(p.rows) && p.Times[ready-1] == p.Times[ready] {
@@ -401,6 +410,7 @@ func (m *windowMachine) endOfPeers(env *expr.Ctx, rows []row.Row, start int) (in
 // forget drops the rows that are in no frame of p.rows[next] or of any later row. next is the first row that has not been emitted. forget also
 // sets p.Wake to the next watermark at which more rows can be emitted or dropped.
 func (m *windowMachine) forget(p *partition, next int) {
+	// from is the earliest time of any row that is still to be emitted.
 	count, from := len(p.rows), p.watermark
 	if next < count {
 		from = p.Times[next]
@@ -409,6 +419,7 @@ func (m *windowMachine) forget(p *partition, next int) {
 		p.Drop = sort.Search(count, func(i int) bool { return p.Times[i] >= subSaturating(from, m.preceding) })
 		p.Drop = max(min(p.Drop, next-int(m.precedingRows)), 0)
 	}
+	// The partition is woken when the frame of its next row is complete. If no row waits, it is woken when its last row is in no frame any more.
 	switch {
 	case next < count && addSaturating(from, m.following) >= p.watermark:
 		p.Wake = addSaturating(from, m.following)
@@ -418,6 +429,7 @@ func (m *windowMachine) forget(p *partition, next int) {
 	for _, r := range m.running {
 		p.Wake = min(p.Wake, r.expire(p.carry, p.watermark))
 	}
+	// carry[0] counts the kept rows that have been emitted. Zero is stored as NULL, because a carry of NULLs takes no memory.
 	p.carry[0] = row.Null
 	if next > p.Drop {
 		p.carry[0] = row.NewInt(int64(next - p.Drop))

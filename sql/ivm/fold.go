@@ -49,11 +49,14 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	if err != nil {
 		return err
 	}
+	// call.Ranked is nil unless the aggregate is a percentile that reads single values by their rank. NULLs must not count in those ranks.
 	call.Ranked = g.byRank(c, codec, types, direct)
 	e := &elementEncoder{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo() || call.Ranked != nil}
 	in = g.addElementColumn(e, fmt.Sprintf("elements of %v by %s", args, &order))
 	call.Distinct = false // The operator need not remove duplicates, because foldRun does.
 	call.Kind, call.Arg = op.Fold, len(in.types)-1
+	// A user-defined aggregate (Routine) can continue from its saved state. InOrder says that its rows already arrive in the order of its
+	// ORDER BY, so that they need not be stored. Any other call starts with a new accumulator each time.
 	if feed := foldOf(c, codec, types, direct, g.c.timed); c.Func.Routine != nil && !c.Distinct {
 		call.Resume = newResumeFunc(c, feed)
 		call.InOrder = g.in.appendOnly && !g.ofTier && g.c.derived.foldsInOrder(g.node, c)

@@ -54,9 +54,12 @@ type foldRun struct {
 func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value, t *timedCircuit) feeder {
 	return func(acc expr.Accumulator, b array.Builder, each func(func([]byte, int64) bool)) error {
 		_, collects := acc.(expr.Collector)
+		// The built-in aggregates that list their arguments, such as array_agg and string_agg, are recognized by the suffix of their names.
 		f := &foldRun{call: c, codec: codec, types: types, direct: direct, timed: t, env: t.exprContext(), acc: acc,
 			argsInMemory: collects || strings.HasSuffix(c.Func.Name, "_agg")}
+		// Take(0) charges no memory. It only returns an error if the step has been canceled, so that a long computation stops.
 		f.env.Check = func() error { return t.meter.Take(0) }
+		// If b is nil, the caller wants only the accumulator's new state, so no result is computed or appended.
 		v, err := f.run(each, b != nil)
 		if err != nil || b == nil {
 			return explainSpillLimit(err)
@@ -71,14 +74,17 @@ func foldOf(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct 
 }
 
 func (f *foldRun) run(each func(func([]byte, int64) bool), wantsResult bool) (row.Value, error) {
+	// The memory that is charged for this group is given back when run returns.
 	defer f.timed.meter.Reset(f.timed.meter.Taken())
 	defer func() {
 		if f.closeFiles != nil {
 			f.closeFiles()
 		}
 	}()
+	// size estimates the memory of the arguments that have not been charged yet, in their encoded and their decoded form.
 	size := 0
 	for element, count := range each {
+		// The last four bytes have the length of the sort key, and the arguments lie between that key and those bytes.
 		end := len(element) - 4
 		arguments := element[binary.BigEndian.Uint32(element[end:]):end]
 		f.data = append(f.data, arguments...)
@@ -113,6 +119,7 @@ func (f *foldRun) charge(size int) error {
 		f.acc, f.closeFiles = exec.SpillItems(context.Background(), c, f.env, exec.Options{Pool: f.timed.meter.Pool(), Spill: f.timed.spill()})
 		f.argsInMemory = false
 	}
+	// If the arguments are freed after each batch, the call of Take only checks for cancellation.
 	if !f.argsInMemory && !f.call.Distinct {
 		size = 0
 	}
@@ -181,6 +188,8 @@ func (f *foldRun) addRepeated(args []row.Value, count int64) error {
 // BY, if it has one. An aggregate that lists DISTINCT values without an ORDER BY gets them in ascending order.
 func inputOrder(c *plan.AggregateCall, types []row.Type, n int, arguments func(i int) []row.Value) []int {
 	order := indexes(n)
+	// c.InputOrder returns c.OrderBy, except for a call such as array_agg(DISTINCT x), for which it returns a sort key for each argument.
+	// Equal lengths therefore mean that the stored order is already the required one.
 	if len(c.InputOrder()) == len(c.OrderBy) {
 		return order
 	}

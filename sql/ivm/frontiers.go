@@ -50,6 +50,7 @@ func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err err
 		g.inputs = append(g.inputs, in.index)
 	}
 	least := f.lowerBound
+	// Local times fall when daylight saving time ends, so the expression is replaced by one that never falls.
 	if least != nil && (c.zone != nil || anySubexpr(least, isLocalTime)) {
 		least, err = acrossClockChanges(least)
 	}
@@ -100,6 +101,7 @@ func (c *watermarkTracker) computeFrontiers(watermark func(*eventStream) int64) 
 			v = g.lowerBound(v)
 			g.lowerBoundMu.Unlock()
 		}
+		// op.Before means that there is no watermark yet, and is not shifted. The saturating functions need an amount that is not negative.
 		if v != op.Before && g.lag >= 0 {
 			v = subSaturating(v, g.lag)
 		} else if v != op.Before {
@@ -138,7 +140,8 @@ func (c *watermarkTracker) isDueAt(values []int64) bool {
 	return false
 }
 
-// predictFrontiers returns the value of each watermark inside the plan at a time of the log, if no more rows arrive.
+// predictFrontiers returns the value that each watermark inside the plan will have at the instant now, if no more rows arrive. The parameter
+// now is not an event time, but a time on the clock that gives the log's appends their commit times.
 func (c *watermarkTracker) predictFrontiers(now int64, running Running) []int64 {
 	return c.computeFrontiers(func(s *eventStream) int64 { return s.watermarkFor(s.predictReached(now, running)) })
 }

@@ -18,10 +18,12 @@ func (c *compiler) gapFill(n *plan.GapFill, need map[int]bool) (*nodeOutput, err
 	}
 	width := len(n.Input.Columns())
 	input := n.Input
+	// Without series columns, a placeholder row keeps the only group from being empty. The row executor's plan filters it out again below.
 	if len(n.Series) == 0 {
 		input = withPlaceholder(input)
 	}
 	columns, read := columnRefs(input), allColumns(input)
+	// p runs part, a copy of the node, in the row executor over the rows of one series.
 	p, part := &subplan{timed: c.timed}, *n
 	part.Input = p.addInput(input.Columns(), read)
 	if len(n.Series) == 0 {

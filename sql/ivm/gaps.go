@@ -20,11 +20,15 @@ func (r *resumer) noteGaps() error {
 	if !r.Empty {
 		h.resumedAt, h.inexactChanges = r.stored.resumedAt, r.stored.inexactChanges
 	}
+	// Setting h.resumedAt gives the warning that rows from the time of the stop may be missing or wrong. That is so if some of them have
+	// expired (r.Lost), may have been late, or are joined with a lookup() table that may have changed since.
 	mayBeLate, err := r.mayHaveMissedLateRows()
 	missedLookups := r.Interrupted && r.hasMissed() && len(t.lookupStreams) > 0
 	if r.Lost || mayBeLate || missedLookups {
 		h.resumedAt = r.now
 	}
+	// lacksFailed says that the old query had failed on rows that the replay has not found, or that it has left no record of them.
+	// looksUpAgain says that the replay may have joined old events with the current rows of a lookup() table.
 	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.earliestFailure != op.Never })
 	recordedNoFailure := len(r.Failed) == 0 && !wasHeld
 	lacksFailed := r.Failing && (len(r.pendingFailures) > 0 || recordedNoFailure)
@@ -33,6 +37,7 @@ func (r *resumer) noteGaps() error {
 	// That matters if an event can affect other rows after its own window has closed.
 	dependsOnLate := t.finalWatermarks != nil && (t.eventLifetime > 0 || r.watermarks.hasSessions())
 	countsLate := dependsOnLate && r.stored.lateRows > 0 && r.stored.end.number == 0
+	// A repaired row is behind this view's watermark, so a view that closes its windows by that watermark may drop the row as late.
 	isLateForReader := r.hasEmittedLate && r.IsAwaited
 	isInexact := lacksFailed || looksUpAgain || countsLate || isLateForReader || r.lacksOpenRows()
 	mayCountLate := dependsOnLate && r.lacksLatePoints
@@ -63,6 +68,7 @@ func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 				newest = max(r.stored.streams[i].overall.newest, r.stored.streams[i].reached)
 			}
 			err := r.eachRecord(in.id, []int{s.column}, func(rec arrow.Record, first int) {
+				// Only the missed rows, which follow the covered ones, are tested. Each is compared with the watermark that the rows before it give.
 				for i := max(r.coveredRows(in)-first, 0); i < int(rec.NumRows()); i++ {
 					if time := op.TimeAt(rec.Column(0), i); time != op.Never {
 						may = may || time < subSaturating(newest, s.delay)

@@ -124,6 +124,8 @@ func (p *Program) findExpiredInScan(s *plan.Scan, column int, expiry Expiry) (ne
 		return op.Before, false
 	case s.Relation.OnlyAdds():
 		return expiry(s.Relation, column)
+	// Rows that expire from an input view which this view does not keep (k == nil) have arrived as deletes, so they are not missing.
+	// If this view keeps them but that view is not running with time buckets (k.finer == nil), the lost rows may have had any time.
 	case k == nil:
 		return op.Before, false
 	case k.finer == nil:
@@ -183,6 +185,7 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 // Keep fails if the kept rows have to move to disk and cannot.
 func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 	h := p.timed.history
+	// Rows that never change are all kept. Only the greatest value of each window column is recorded, to recognize later rows as new.
 	if h.shape != groupedRows {
 		for i, c := range h.keys {
 			if t := timeOf(r[c]); t != op.Never {
@@ -216,6 +219,7 @@ func (p *Program) FinishKeeping(expiry Expiry, hadFaults bool) {
 				continue
 			}
 			newest, hasExpired := expiry(s.relation, s.column)
+			// The windows of the expired events are known to have closed only if the view has stored a window that is later than all of them.
 			lost = lost || hasExpired && !slices.ContainsFunc(h.floors, func(closed int64) bool { return newest < closed })
 		}
 	}
@@ -349,6 +353,7 @@ func (t *timedCircuit) mergeWithHistory(b processors.Batch, err error) (processo
 	if h == nil || err != nil {
 		return b, err
 	}
+	// With no kept groups and no stored windows to compare with, the operators' output is the view's change.
 	hasWindowFloors := h.hasClosingWindows && len(h.keys) > 0
 	if h.rows.isEmpty() && !hasWindowFloors {
 		return b, err
@@ -411,6 +416,7 @@ func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
 
 // merge returns the stored row of a group after a change.
 func (h *history) merge(change *groupChange) []byte {
+	// Without a merger, some column cannot be merged, such as an average. The stored row stays, and the view warns that it is inexact.
 	if h.merger == nil {
 		h.inexactChanges++
 		return change.stored.row

@@ -43,6 +43,7 @@ func newMerger(c *continuation, p *Program) *merger {
 			known = append(known, i)
 		}
 	}
+	// Each remaining column is rewritten as an expression over the view's key and aggregate columns, which known lists.
 	for i, e := range c.columns {
 		if slices.Contains(known, i) {
 			continue
@@ -202,6 +203,7 @@ func extremeRule(column, sign int, by []int, types []row.Type) mergeRule {
 		if beats(now, stored) {
 			return now[column], nil
 		}
+		// If the remaining input had the stored extreme and has now lost it, the next most extreme value may have been among the expired rows.
 		mayHaveBeenExtreme := !old[column].IsNull() && !beats(stored, old)
 		if mayHaveBeenExtreme && (now[column].IsNull() || beats(old, now)) {
 			return stored[column], errRetracted

@@ -121,6 +121,7 @@ func (s *historyRows) find(groups []string) map[string]*historyRow {
 	groups = slices.Compact(slices.Sorted(slices.Values(groups)))
 	ranges := make([][2][]byte, len(groups))
 	for i, group := range groups {
+		// The keys of a group's rows are the group's key followed by a serial number, so this range covers them all.
 		ranges[i] = [2][]byte{[]byte(group), binary.BigEndian.AppendUint64([]byte(group), math.MaxUint64)}
 	}
 	found := map[string]*historyRow{}

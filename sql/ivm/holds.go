@@ -58,6 +58,7 @@ func (s *eventStream) noteTxn(a Append) {
 	}
 	i := slices.IndexFunc(s.openTxns, func(t openTxn) bool { return t.partition == int64(a.Partition) && t.producer == a.Producer })
 	if i < 0 {
+		// A new transaction holds the newest event time of its partition. If partitions are not tracked separately, silentTime has that time.
 		newest := s.silentTime
 		if !s.countsForAllPartitions(a.Partition) {
 			newest = s.partition(a.Partition).newest

@@ -37,6 +37,7 @@ const maxClockChange = 2 * time.Hour
 // join keys that are times and from comparisons of times. The element is nil for a side that has no such bound.
 func (d *deriver) joinBounds(n *plan.Join) (bounds [2]*joinBound) {
 	p, inputs, width := partsOf(n), n.Inputs(), len(n.Left.Columns())
+	// offer records b for a side if the other side's time has a watermark, and if b is tighter than the bound found so far.
 	offer := func(side int, b joinBound) {
 		other := inputs[1-side]
 		var covered bool
@@ -82,6 +83,7 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 	add = func(e expr.Expr, positive bool) bool {
 		switch e := e.(type) {
 		case *expr.Column:
+			// The added column becomes low, and the subtracted one becomes high. There may be only one of each.
 			place := &high
 			if positive {
 				place = &low
@@ -95,6 +97,7 @@ func timeComparison(cond expr.Expr) (low, high *expr.Column, slack int64) {
 				return false
 			}
 			length, ok := plan.Duration(e.Value)
+			// The constant moves to the other side of the comparison, which changes its sign. The slack also allows for local days that are not 24 hours.
 			if positive {
 				length = -length
 			}
@@ -190,6 +193,7 @@ func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, er
 	for _, side := range preservedSides[n.Kind] {
 		time := shiftColumns(bounds[side].ownTime, shifts[side])
 		test := []expr.Expr{expr.IsNotNull(time)}
+		// An anti join emits only unmatched rows. An outer join fills the other side with NULLs in them.
 		if n.Kind != plan.Anti {
 			test = append(test, &expr.IsNull{Arg: shiftColumns(bounds[side].otherTime, shifts[1-side])})
 		}
@@ -207,6 +211,7 @@ func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, er
 		if err != nil {
 			return nil, err
 		}
+		// KeepLate emits a row that arrives behind the watermark at once, instead of dropping it.
 		wait := machineSpec{label: "wait for a partner", input: n, time: times[i], read: need, output: n.Cols, need: need, run: emitAll}
 		noMorePartners := c.derived.partnerFrontier(n, side, bounds[side]).withLag(bounds[side].slack)
 		final, err := c.addSequence(unmatched, wait, op.SequenceSpec{KeepLate: true}, noMorePartners)

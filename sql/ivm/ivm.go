@@ -183,6 +183,7 @@ func Compile(ctx context.Context, node plan.Node, o Options) (*Program, error) {
 
 // compileAs compiles the plan incrementally if it can, and with class Recompute otherwise.
 func compileAs(ctx context.Context, node plan.Node, o Options) (*Program, error) {
+	// Circuits do not keep the order of rows, so any order on which the result depends is written into the plan first.
 	if !o.legacy {
 		node = optimize.ExplicitOrder(optimize.BreakTies(node))
 	}
@@ -218,6 +219,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	if o.legacy {
 		node = withLegacyExprs(node)
 	}
+	// Subqueries become joins where possible, and each use of now() becomes a join with a one-row relation, the clock.
 	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
 	if err := checkFunctions(node, o.Semantics); err != nil {
 		return nil, err
@@ -231,13 +233,16 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	c.graph.Variant = o.variant()
 	c.legacy = o.legacy
 	c.stopsEarly = hasUnsortedLimit(node)
+	// pushFunctions moves calls such as date_trunc below joins, and inOnePass makes a UNION ALL over one keyed stream keep the events' order.
 	node = inOnePass(pushFunctions(node, o.corrections()))
+	// AT TIME ZONE of an event time counts as an event time too, and a final ORDER BY an event time makes the view emit rows in that order.
 	if o.Final && c.derived.watermarkSemantics {
 		node = c.derived.inTimeOrder(plan.Rewrite(node, withLocalTimes))
 	}
 	if o.Final {
 		c.timed.finalWatermarks = c.timed.watermarks
 	} else {
+		// tierOf finds the time buckets that a retention could remove, if the view has any.
 		c.timed.tier = tierOf(node)
 	}
 	s, err := c.compile(node, allColumns(node))
@@ -279,6 +284,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 	p.Selections = c.completeSelections()
 	p.Inputs = slices.DeleteFunc(c.inputs, func(in Input) bool { return in.Relation == clock.ID })
 	p.ChangesWithClock = len(p.Inputs) < len(c.inputs) // The line above has removed the pseudo-relation for now(), if the plan scans it.
+	// ALTER can add a retention without compiling the view again, so the warnings are computed both without and with one.
 	p.Unbounded = warningsOf(node, o, nil)
 	if t := c.timed.tier; t != nil {
 		p.unboundedRetained = warningsOf(node, o, t.node)
@@ -294,12 +300,14 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 // the view passes on to its readers.
 func (c *compiler) completeWatermarks(node plan.Node, top *properties) (columns []int, err error) {
 	w := c.timed.watermarks
+	// w.frontiers has the watermarks for which operators wait. A view from before catalog.StreamSemantics has only w.streams.
 	hasLegacyWindows := !c.derived.streamSemantics && len(w.streams) > 0
 	if c.derived.final && len(w.frontiers) == 0 && !hasLegacyWindows {
 		return nil, errNothingFinal(node, top)
 	}
 	if c.derived.streamSemantics {
 		if top.appendOnly() {
+			// Columns of type date pass on a watermark only in a view with emit = 'on_window_close' and catalog.WatermarkSemantics.
 			columns = top.exportedColumns(c.derived.final && c.derived.watermarkSemantics)
 		}
 		err = w.export(&top.eventTimes, columns)
@@ -356,6 +364,7 @@ func compileRecompute(node plan.Node, o Options, reason string) (*Program, error
 		wires = append(wires, g.Input(s.Relation.ID, nil, "scan "+s.Relation.Name))
 		p.Inputs = append(p.Inputs, Input{Relation: s.Relation.ID, Name: s.Relation.Name})
 	})
+	// A query that calls a function such as random() must run again even if no input has changed.
 	p.timed.volatile = checkFunctions(node, o.Semantics) != nil
 	schema := &row.Schema{}
 	for _, c := range node.Columns() {

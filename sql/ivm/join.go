@@ -29,6 +29,7 @@ func keyType(l, r row.Type) (row.Type, bool) {
 		return row.T(row.Float8), true
 	case lk == row.KindNumeric:
 		return row.T(row.Numeric), true
+	// char(n) ignores trailing spaces and jsonb has its own equality, so neither shares a key with the other text types.
 	case lk == row.KindText && (l.OID == row.BPChar) != (r.OID == row.BPChar), lk == row.KindText && (l.OID == row.JSONB) != (r.OID == row.JSONB):
 		return l, false
 	case lk == row.KindTimestamp && l.OID != r.OID:
@@ -61,6 +62,7 @@ func partsOf(n *plan.Join) joinParts {
 	for i, l := range n.LeftKeys {
 		r := n.RightKeys[i]
 		t, ok := keyType(l.Type(), r.Type())
+		// The equality becomes a condition over the joined row, in which the right side's columns follow those of the left side.
 		if !ok {
 			moved := rewrite(r, func(x expr.Expr) expr.Expr {
 				if c, ok := x.(*expr.Column); ok && c.Depth == 0 {
@@ -75,6 +77,7 @@ func partsOf(n *plan.Join) joinParts {
 		}
 		p.left, p.right = append(p.left, widenKey(l, t)), append(p.right, widenKey(r, t))
 		same := hasByteEquality(l.Type()) && hasByteEquality(r.Type())
+		// Equal numerics have equal bytes only if they also have the same precision and scale.
 		if row.KindOf(l.Type().OID) == row.KindNumeric {
 			same = same && l.Type() == r.Type()
 		}
@@ -97,12 +100,15 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	if n.Lateral {
 		return c.lateral(n, need)
 	}
+	// An outer or anti join that is bounded in event time holds its unmatched rows until the watermark shows that no partner can come.
 	if c.derived.waitsForPartners(n) {
 		return c.waitingJoin(n, need)
 	}
+	// A comparison such as x > (SELECT avg(x) FROM t) becomes a filter over sorted rows.
 	if t := c.derived.comparisonOf(n, need); t != nil {
 		return c.comparison(n, t, need)
 	}
+	// Any other use of a one-row subquery is a join without keys, which reads all left rows whenever the subquery's value changes.
 	if len(n.LeftKeys) == 0 && hasOneRow(n.Right) && !hasFixedSize(n.Left) {
 		c.readsAll = "a subquery whose value meets every row"
 	}

@@ -106,6 +106,7 @@ func (k *keptInput) withExpired(inputs map[delta.RelationID]delta.Delta) (proces
 	if hidden.Len() == 0 {
 		return processors.Batch{}, nil
 	}
+	// The expired rows of buckets before k.floor no longer count in this view, so their changes are left out.
 	if k.floor == op.Before || k.finer == nil {
 		hidden.Retain()
 	} else {
@@ -172,6 +173,7 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 		k.hiddenRows.Close()
 		k.hiddenRows = finer.NewRows()
 		keep := func(gone processors.Batch) error {
+			// The input view supplies the rows as retractions, so their weights are negated. filterOwned drops the rows of other shards.
 			rows := finer.filterOwned(negateWeights(gone))
 			defer rows.Release()
 			gone.Release()
@@ -194,6 +196,7 @@ func (p *Program) TakeHidden(ctx context.Context) error {
 func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.Batch) error) error {
 	t.tier.hiddenRowsMu.Lock()
 	defer t.tier.hiddenRowsMu.Unlock()
+	// The steps below belong to no tick, so they get an empty Meter, which charges no memory.
 	t.meter = processors.Meter{}
 	buckets, horizon := t.tier.buckets, t.tier.horizon
 	if err := t.history.retractHidden(horizon, int(t.pieceBytes), take); err != nil {
@@ -210,6 +213,7 @@ func (t *timedCircuit) retractHidden(ctx context.Context, take func(processors.B
 		buckets.Retract(op.Before, horizon)
 		return takeSelected()
 	}
+	// Some buckets are on disk. They are read one batch at a time, and the state is evicted again after each batch.
 	defer buckets.EndParts()
 	for more := true; more; {
 		more = buckets.RetractPart(op.Before, horizon, int(t.pieceBytes))
@@ -234,6 +238,7 @@ func Preserves(view *catalog.Relation, snap *catalog.Snapshot, programOf func(*c
 			continue
 		}
 		hasMutableRows := in.Kind != catalog.View && !in.OnlyAdds()
+		// view.Temporal says that the view's rows depend on when its input arrived, as with lookup() and late_rows().
 		if view.Temporal && (hasMutableRows || readsLateRows(programOf(view), id)) {
 			return in
 		}

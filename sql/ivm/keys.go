@@ -53,6 +53,7 @@ func (u *uniqueness) isKeyCoveredBy(exprs []expr.Expr) bool {
 // project returns the unique keys of a projection that computes exprs from the node's columns. If allowShifts is set, a time that differs
 // from a key column by a constant, as window_end does from window_start, may take the place of that column.
 func (u *uniqueness) project(exprs []expr.Expr, allowShifts bool) uniqueness {
+	// times has each time expression without its constant shift, and first maps the text of such an expression to the first column that has it.
 	out, times := uniqueness{shiftedFrom: map[int]int{}}, map[int]expr.Expr{}
 	first := map[string]int{}
 	for i, e := range exprs {
@@ -69,6 +70,7 @@ func (u *uniqueness) project(exprs []expr.Expr, allowShifts bool) uniqueness {
 			first[describe(times[i])] = i
 		}
 	}
+	// find returns the output column that shows an input column, unchanged or else shifted by a constant. It returns -1 if there is none.
 	find := func(column int) int {
 		if at := slices.IndexFunc(exprs, func(e expr.Expr) bool { return columnOf(e) == column }); at >= 0 {
 			return at
@@ -151,9 +153,11 @@ func (u *uniqueness) withRanks(groups []expr.Expr, b *rankBound) uniqueness {
 		}
 	}
 	if b != nil && b.spec.Limit > 1 {
+		// The row number is the column that follows the input's columns.
 		key = append(key, len(b.window.Input.Columns()))
 	}
 	allowsTies := b != nil && b.spec.Ranking != op.RowNumber
+	// There is no new key if a group is not a plain column (-1), or if several rows may share a rank, as with rank() and dense_rank().
 	if len(key) == 0 || slices.Contains(key, -1) || allowsTies {
 		return *u
 	}

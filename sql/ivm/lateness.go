@@ -64,6 +64,7 @@ func (l *lateness) noteProgress(reached, newest, now int64) {
 func (l *lateness) worstPartition(now int64) (partition int32, most tally) {
 	sums := map[int32]tally{}
 	for age, tallies := range l.tallies {
+		// These tallies belong to the period l.period-age, and count only if that is the period of now or the one before it.
 		if now/latenessPeriod > l.period-int64(age)+1 {
 			break
 		}

@@ -32,6 +32,7 @@ func sidesOf(cols map[int]bool, width int) (left, right map[int]bool) {
 // single row. Arguments that contain subqueries are computed in that row, so that the functions themselves read no relation.
 func (c *compiler) function(n *plan.Function, need map[int]bool) (*nodeOutput, error) {
 	left := &plan.Project{Input: &plan.Values{Rows: [][]expr.Expr{{}}}}
+	// lift moves an argument with a subquery into the left row, and returns a reference to that column of the outer row.
 	lift := func(e expr.Expr) expr.Expr {
 		if !plan.HasSubquery(&plan.Project{Exprs: []expr.Expr{e}}) {
 			return e
@@ -59,6 +60,7 @@ func (c *compiler) function(n *plan.Function, need map[int]bool) (*nodeOutput, e
 func (c *compiler) projectSet(n *plan.ProjectSet, need map[int]bool) (*nodeOutput, error) {
 	p, part := &subplan{timed: c.timed}, *n
 	part.Exprs = slices.Clone(n.Exprs)
+	// A plain column that nobody reads becomes NULL, so that the input need not supply it. Set-returning calls decide the number of rows, and stay.
 	for i, e := range part.Exprs {
 		if _, plain := e.(*expr.Column); plain && !need[i] {
 			part.Exprs[i] = &expr.Const{Typ: e.Type()}
@@ -97,6 +99,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*nodeOutput, error)
 	if plan.HasSubquery(n) {
 		return nil, unsupported("a subquery in the condition of a lateral join")
 	}
+	// read has the left columns that the parent, the condition or the right side reads. The right side is wrapped as a subquery to find those.
 	read, _ := sidesOf(optimize.ColumnsRead(need, n.Cond, &expr.Subquery{Plan: n.Right}), len(n.Left.Columns()))
 	p, join := &subplan{timed: c.timed}, *n
 	join.Left = p.addInput(n.Left.Columns(), read)
@@ -121,6 +124,7 @@ func (c *compiler) lateral(n *plan.Join, need map[int]bool) (*nodeOutput, error)
 		return nil, err
 	}
 	spec := op.RegroupSpec{F: p.run, Output: out.schema, Margin: op.WholeGroup}
+	// If a LIMIT or EXISTS makes an error depend on how the rows are batched, each input must reach the executor as a single batch.
 	spec.NeedsOneBatch = dependsOnBatches(join.Right, firstRows)
 	var wires []circuit.Wire
 	for i, part := range append([]optimize.Independent{{Query: n.Left, Read: read}}, parts...) {
@@ -147,6 +151,7 @@ func commonKeys(parts []optimize.Independent) ([][]expr.Expr, error) {
 				}
 			}
 		}
+		// The value is a key only if every part has contributed an expression for it.
 		if t, _ := keyType(left.Type(), left.Type()); len(equal) == len(keys) {
 			for i, e := range equal {
 				keys[i] = append(keys[i], widenKey(e, t))
@@ -185,6 +190,7 @@ func (c *compiler) regroup(out *nodeOutput, spec op.RegroupSpec, what string, p 
 	if err != nil {
 		return err
 	}
+	// spec.Margin is the number of neighbouring rows on which a result depends, and spec.Near is set for RANGE frames.
 	label := fmt.Sprintf("recompute %d rows around changes", spec.Margin)
 	if spec.Near != nil {
 		label = "recompute the frames"

@@ -40,7 +40,8 @@ func (c *watermarkTracker) addLegacyDueCheck(due func(watermark int64) bool) {
 	c.legacyDueChecks = append(c.legacyDueChecks, func(now int64) bool { return due(c.watermarkAt(now)) })
 }
 
-// watermarkAt is the view's watermark at a time of the log, if no more rows arrive.
+// watermarkAt predicts the view's watermark at the instant now, if no more rows arrive until then. The parameter now is not an event time. It
+// is processing time in Unix microseconds, on the clock that gives the log's appends their commit times.
 func (c *watermarkTracker) watermarkAt(now int64) int64 {
 	return c.minWatermark(func(s *eventStream) int64 { return s.reachedAt(now) })
 }
@@ -57,6 +58,7 @@ func hasLegacyWindow(n *plan.Aggregate) bool {
 func (c *watermarkTracker) legacyClosing(n *plan.Aggregate, a *op.Aggregate) (*op.Closing, error) {
 	key, line := windowKey(n, isWatermarked)
 	closing, watermark, seen := &op.Closing{KeepLate: n.Panes}, c.awaitTimeline(line), map[string]bool{}
+	// Each iteration adds one window, and then looks for a GROUP BY key that is a different window of the same stream.
 	for stream := line.relation.ID; line != nil; {
 		open, err := compileMonotonic(line.lowerBound, c.zone)
 		if err != nil {
@@ -91,6 +93,7 @@ func hasLegacyWatermark(n plan.Node, e expr.Expr) bool {
 func (c *watermarkTracker) setLegacyExpiry(n *plan.Join, side int, b *joinBound, j *op.ExpiringJoin) (err error) {
 	x, line, watermarkAt := j.Expiry[side], timelineOf(n.Inputs()[1-side], b.otherTime), c.watermarkAt
 	x.Watermark = &c.watermark
+	// If the other side emits each row as soon as its event arrives, the watermark of that side's own stream replaces the view's watermark.
 	if line.delay == noDelay {
 		s := c.addStream(line.relation, line.column)
 		s.usesOwnWatermark, x.Watermark = true, &s.watermark

@@ -52,6 +52,7 @@ func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
 		case n.Kind == plan.Right || n.Kind == plan.Full:
 			return misplacedLookup("The join would show rows of the table that no event has matched.")
 		default:
+			// This is a valid temporal join, so only its left side remains to be checked.
 			inputs = inputs[:1]
 		}
 	}
@@ -103,6 +104,8 @@ func (t *timedCircuit) withoutJoinedEvents(read circuit.Source) circuit.Source {
 // joinOperator returns the operator for a hash join: an op.Lookup if later changes of the right side must not revise its rows, an
 // op.ExpiringJoin if watermarks can free its state, and otherwise j. For an op.Lookup it extends the label.
 func (c *compiler) joinOperator(n *plan.Join, j *op.Join, sides [2]*nodeOutput, keys [2][]int, label *string) (processors.Operator, error) {
+	// Rows that a watermark has made final are joined with a changing relation as if it were in lookup(). A view from before
+	// catalog.WatermarkSemantics does not apply this rule to an explicit lookup(), which the check below then refuses.
 	if (!isTemporalJoin(n) || c.derived.watermarkSemantics) && c.derived.isImplicitLookup(n) {
 		*label = "lookup: " + *label
 		return &op.Lookup{Join: j}, nil

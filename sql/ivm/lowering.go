@@ -22,6 +22,7 @@ func (d *deriver) lower(n plan.Node) plan.Node {
 	if s, ok := n.(*plan.Secured); ok { // A Secured node is only a barrier for the optimizer, and computes nothing.
 		return d.lower(s.Input)
 	}
+	// Unnest turns the subqueries in the node's expressions into joins below it.
 	low := optimize.Unnest(n)
 	if d.mayAwaitWatermark() {
 		switch x := low.(type) {
@@ -94,6 +95,7 @@ func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 		}
 		windows[at] = append(windows[at], i)
 	}
+	// Splitting has no use with a single OVER clause, or if the input has no event-time columns.
 	if len(windows) == 1 || len(d.propertiesOf(n.Input).columns) == 0 {
 		return n
 	}
@@ -141,6 +143,7 @@ func (d *deriver) withFinalRowsLeft(n *plan.Join) plan.Node {
 	if n.Kind == plan.Right {
 		j.Kind = plan.Left
 	}
+	// exchanged has, for each column of n, a reference to its place in the swapped join j.
 	exchanged := plan.Identity(j)
 	exchanged = slices.Concat(exchanged[right:], exchanged[:right])
 	if p.cond != nil {

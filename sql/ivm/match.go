@@ -30,6 +30,7 @@ func (c *compiler) match(n *plan.Match, need map[int]bool) (*nodeOutput, error) 
 	if err != nil {
 		return nil, err
 	}
+	// The operator stores the rows by the first sort key only, because the row executor's plan still has the whole ORDER BY.
 	s, in, err := c.addSortKey(s, keys, n.OrderBy[:1], sortedColumns(read))
 	if err != nil {
 		return nil, err

@@ -40,6 +40,7 @@ func newMatchFaultFinder(n *plan.Match) (*matchFaultFinder, error) {
 		}
 	}
 	for _, e := range parts {
+		// CLASSIFIER() and MATCH_NUMBER() follow the input's columns, and cannot be computed from an input row.
 		if plan.ReadsFrom(n.ClassifierColumn(), []expr.Expr{e}) {
 			continue
 		}
@@ -83,6 +84,7 @@ func readsSameRow(a, b *plan.PatternRead) bool {
 // single row reproduces that error, the row is removed and recorded as a fault. Otherwise the error depends on several rows, as in
 // 1 / (b.x - a.x). The attempt then counts as no match, and the fault is recorded for its first row.
 func (s *matchFaultFinder) skipFailure(env *expr.Ctx, p *partition, progress *exec.MatchProgress, cause error) {
+	// The attempt has mapped the rows before end to pattern variables, and may have read s.ahead more rows with NEXT().
 	end := progress.Start + progress.Mapped
 	progress.Mapped = 0
 	order := indexes(min(end+s.ahead, len(p.rows)))
@@ -95,6 +97,7 @@ func (s *matchFaultFinder) skipFailure(env *expr.Ctx, p *partition, progress *ex
 	}
 	i := order[found]
 	p.reject(i, cause)
+	// Start and Covered are indexes into p.rows, which have shifted by the removal.
 	if i < progress.Start {
 		progress.Start--
 	}

@@ -38,6 +38,7 @@ func (t *timedCircuit) fillWithMissed(ctx context.Context, at delta.Position, re
 			return err
 		}
 		covered[id] = max(rows-count, 0)
+		// Some missed rows may have expired, so their count is capped at the number of stored rows.
 		missed[id] = rows - covered[id]
 	}
 	if err := t.fill(ctx, at, t.withoutJoinedEvents(withFirstRows(read, covered)), yield); err != nil {
@@ -88,6 +89,7 @@ func withFirstRows(read circuit.Source, counts map[delta.RelationID]int) circuit
 // feedMissed steps the view with the rows of rel that arrived while the view was stopped. The parameter covered is the number of earlier rows,
 // which it skips, and missed is the number of rows to apply.
 func (t *timedCircuit) feedMissed(ctx context.Context, at delta.Position, rel *catalog.Relation, covered, missed int, read circuit.Source, yield func(processors.Batch) error) error {
+	// Column 0 ensures that some column is read, and the key columns identify a failing row in an error message.
 	in, err := t.openStored(rel.ID, slices.Concat([]int{0}, rel.Key), read)
 	if err != nil {
 		return err

@@ -67,6 +67,7 @@ func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone
 	merges, splits := false, false
 	for i := range nestingSamples {
 		t := fine.inUnit(firstSample.Add(time.Duration(i) * nestingStride).UnixMicro())
+		// first is the fine bucket that contains the sample time, and next is the fine bucket after it.
 		first, next := fineOf(t), fineOf(nextChange(fineOf, t))
 		isTimeValue := first.Kind() == row.KindTimestamp || first.Kind() == row.KindDate
 		if first.IsNull() || next.IsNull() || !isTimeValue {
@@ -76,6 +77,7 @@ func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone
 		// The next coarse bucket begins at bound. The first fine bucket from there on must begin exactly there too.
 		bound := nextChange(coarseOf, first.Int())
 		reaching := t + leastStep(func(d int64) bool { v := fineOf(t + d); return v.IsNull() || v.Int() >= bound })
+		// The sample is skipped if the search has found no end of the coarse bucket.
 		if next = fineOf(reaching); bound-first.Int() < longestBucket && !next.IsNull() {
 			early := next.Int() - bound
 			isAligned := early == 0 || (coarse.approximate && early == roundedSecond)

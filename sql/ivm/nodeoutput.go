@@ -109,6 +109,7 @@ func (c *compiler) extend(s *nodeOutput, exprs []expr.Expr, keys []keyColumn) (*
 	var labels []string
 	places, keyPlaces := make([]int, len(exprs)), make([]int, len(keys))
 	known := map[string]int{}
+	// place returns the index of the column that has the value of e. It adds e to list unless e is a column or is in list already.
 	place := func(e expr.Expr) int {
 		if col, ok := e.(*expr.Column); ok {
 			return col.Index
@@ -133,6 +134,7 @@ func (c *compiler) extend(s *nodeOutput, exprs []expr.Expr, keys []keyColumn) (*
 	if len(list)+len(keys) == 0 {
 		return s, places, keyPlaces, nil
 	}
+	// One program passes the existing columns through and computes the new expressions. The keys are then encoded from its result.
 	all := make([]expr.Expr, 0, len(s.types)+len(list))
 	names := make([]string, 0, cap(all))
 	for i := range s.types {
@@ -166,6 +168,7 @@ func (c *compiler) extend(s *nodeOutput, exprs []expr.Expr, keys []keyColumn) (*
 		}
 	}
 	label := "compute "
+	// Fast affects only the label, which is a part of the plan's hash. It is false for expressions that are, or once were, computed row by row.
 	if !program.Fast() {
 		label = "compute by row "
 	}

@@ -151,6 +151,8 @@ func thresholdOf(n *plan.Join) *threshold {
 	if !isScan || scan.Relation != clock || !isCall || commutedOperator[call.Func.Name] == "" {
 		return nil
 	}
+	// The clock's column follows the left side's columns. The operands are swapped if necessary, so that t.limit is the one that reads it.
+	// t.limit must read no other column, and t.value must not read the clock.
 	now := len(n.Left.Columns())
 	t := &threshold{call.Args[0], call.Args[1], call.Func.Name}
 	if columnsOf(nil, t.value)[now] {
@@ -199,6 +201,7 @@ func monotonicLimitArg(e expr.Expr) expr.Expr {
 			(name == "extract" || name == "date_part") && constantText(e.Args[0]) == "epoch":
 			return e.Args[1]
 		case isNumber(e.Typ) && slices.Contains([]string{"+", "-", "*", "/"}, name):
+			// Arithmetic with a positive constant as its second operand preserves the order of the first.
 			if by, _ := strconv.ParseFloat(constantText(e.Args[1]), 64); by > 0 {
 				return e.Args[0]
 			}

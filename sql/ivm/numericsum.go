@@ -65,6 +65,7 @@ func numericTerms(t row.Type) func(arrow.Array, int, func([]byte, int64)) error 
 		}
 		whole, fraction, _ := bytes.Cut(digits, []byte("."))
 		put(scaleTerm, len(fraction), 1)
+		// power is the decimal exponent of the current digit, offset so that it is never negative. A limb ends at each multiple of limbDigits.
 		power, limb := unitsPlace*limbDigits+len(whole), int64(0)
 		for _, part := range [][]byte{whole, fraction, []byte("00000")} { // The zeros pad the last group of digits to its full length.
 			for _, digit := range part {
@@ -96,6 +97,7 @@ func addTerms(b array.Builder, each func(func([]byte, int64) bool)) (err error) 
 			count = -count
 			fallthrough
 		default:
+			// sum is in units of 10^-scale, and power is the limb's exponent in those units. If it is negative, the division removes only padding zeros.
 			power := (number-unitsPlace)*limbDigits + scale
 			for ; power < 0; power++ {
 				count /= 10
@@ -105,6 +107,7 @@ func addTerms(b array.Builder, each func(func([]byte, int64) bool)) (err error) 
 		return true
 	})
 	v := row.Null
+	// special[0], [1] and [2] stand for -Infinity, NaN and Infinity. A scale of -1 means that the group has no finite value.
 	switch {
 	case special[1] || special[0] && special[2]:
 		v = row.NumericNaN

@@ -22,6 +22,7 @@ func inOnePass(n plan.Node) plan.Node {
 		if scan == nil || scan.Relation.Events == nil {
 			return n
 		}
+		// A column that all branches copy unchanged is taken from the scan, so that it keeps its watermark. The others come from the branches.
 		result := make([]expr.Expr, len(n.Columns()))
 		for i, c := range n.Columns() {
 			result[i] = &expr.Column{Index: len(scan.Cols) + i, Typ: c.Type}
@@ -31,6 +32,7 @@ func inOnePass(n plan.Node) plan.Node {
 				return n
 			}
 		}
+		// In each branch, the scan is replaced by a single row that refers to the outer row (Depth 1), which is the current event.
 		event := make([]expr.Expr, len(scan.Cols))
 		for i, c := range scan.Cols {
 			event[i] = &expr.Column{Depth: 1, Index: i, Typ: c.Type}

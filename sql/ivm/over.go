@@ -33,6 +33,7 @@ func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput
 	// part is the plan that the row executor runs. It reads rows with n's columns, in which the results of its own calls are still missing,
 	// and appends those results.
 	part, read := &plan.Window{Output: plan.Output{Cols: slices.Clone(n.Cols)}}, columnsOf(need)
+	// shown has the columns of part that the operator emits, and places maps a call's column in n to its column in part.
 	shown, places := columnsOf(need), map[int]int{}
 	var names []string
 	for _, i := range sortedColumns(wanted) {
@@ -72,6 +73,7 @@ func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput
 		return out, c.addRunningOperator(out, functions, in, p, s)
 	}
 	spec := op.RegroupSpec{Inputs: []op.SortedInput{in}, F: p.run, Output: out.schema, Margin: rowMargin(part.Calls)}
+	// With bounded RANGE frames, a change affects only the rows whose sort keys are near its own, plus the margin of the other calls.
 	if span, others := splitRangeFrames(part.Calls); span != nil && rowMargin(others) != op.WholeGroup && c.derived.streamSemantics {
 		spec.Margin, spec.Near = rowMargin(others), span.near
 	}
@@ -171,6 +173,7 @@ func rankBoundOf(n plan.Node) *rankBound {
 	if and, several := f.Cond.(*expr.And); several {
 		conds = slices.Clone(and.Args)
 	}
+	// The loop looks for the first condition of the form rank <= k, rank < k or rank = k, where k is an integer constant.
 	for i, cond := range conds {
 		name, other := optimize.ComparedWith(cond, &expr.Column{Index: len(w.Input.Columns()), Typ: w.Calls[0].Typ})
 		most, fixed := other.(*expr.Const)
@@ -181,6 +184,7 @@ func rankBoundOf(n plan.Node) *rankBound {
 		if name == "<" {
 			spec.Limit--
 		}
+		// The top-k enforces the condition, except that rank = k with k other than 1 must still reject the lower ranks.
 		if name != "=" || spec.Limit == 1 {
 			conds = slices.Delete(conds, i, i+1)
 		}

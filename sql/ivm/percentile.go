@@ -25,6 +25,8 @@ const maxFractions = 32
 func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, types []row.Type, direct []row.Value) *op.Ranked {
 	reads := map[string]int{"percentile_cont": 2, "percentile_disc": 1}[c.Func.Name] // This is the number of values read for each fraction.
 	isExactPercentile := reads != 0 && c.Func.Routine == nil
+	// A view from before catalog.WatermarkSemantics (without hasOrderedOperators) keeps its plan. A group that the watermark closes is
+	// computed only once, so it has no use for cursors.
 	if !isExactPercentile || c.Distinct || !g.c.derived.hasOrderedOperators || g.c.derived.closesGroups(g.node) {
 		return nil
 	}
@@ -34,6 +36,7 @@ func (g *aggregateCompiler) byRank(c *plan.AggregateCall, codec *state.Codec, ty
 	}
 	return &op.Ranked{Cursors: cursors, Result: func(b array.Builder, n int64, at func(int, int64) []byte) error {
 		env, acc, calls := g.c.timed.exprContext(), c.Func.NewAccumulator(types, c.Typ), 0
+		// A row with a NULL value adds no value, and only gives the accumulator its fraction. The values come from the callback below.
 		if n > 0 {
 			if err := acc.Add(env, []row.Value{direct[0], row.Null}); err != nil {
 				return err

@@ -77,6 +77,7 @@ func (x *latePoint) watermarksFor(streams []*eventStream) func(*eventStream) int
 			removed = append(removed, p.watermark)
 		}
 	}
+	// len(all)-len(removed) is the number of inputs that both queries have, so any further stream was added.
 	hasNew := len(streams) > len(all)-len(removed)
 	return func(s *eventStream) int64 {
 		switch i := x.find(s); {
@@ -86,6 +87,7 @@ func (x *latePoint) watermarksFor(streams []*eventStream) func(*eventStream) int
 			return min(all[i], slices.Min(removed))
 		case len(removed) > 0:
 			return slices.Min(removed)
+		// An added input of dates (s.unit is not 1) counts in days, and gets no watermark from the other inputs.
 		case len(all) > 0 && s.unit == 1:
 			return slices.Min(all)
 		}
@@ -166,6 +168,7 @@ func (p *Progress) decode() (st storedTimes, list []latePoint, err error) {
 		if err := decodeWords(encoded, x.fields); err != nil {
 			return st, nil, err
 		}
+		// The keys wrap around, so the slot may hold a record with another number.
 		if x.number == number {
 			list = append(list, x)
 		}

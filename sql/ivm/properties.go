@@ -159,9 +159,11 @@ func (d *deriver) derive(n plan.Node) properties {
 func (d *deriver) scan(n *plan.Scan) properties {
 	rel := n.Relation
 	p := properties{uniqueness: uniqueBy(rel.Key)}
+	// The key of a materialized view may have NULLs, whereas a primary key has none.
 	if rel.Kind != catalog.MaterializedView {
 		p.notNull = rel.Key
 	}
+	// A topic without a schema (Raw) and a list of rejected records are treated as never retracting a row either.
 	if !rel.OnlyAdds() && rel.Kind != catalog.Raw && rel.Kind != catalog.Rejected {
 		p.retractReason = string(rel.Kind) + " " + rel.Name
 	}
@@ -204,6 +206,7 @@ func (d *deriver) topK(input plan.Node, groups []expr.Expr, order []plan.SortKey
 func (d *deriver) distinct(n *plan.Distinct) properties {
 	if n.On != nil {
 		input, order := sortedInput(n.Input)
+		// The leading sort keys that repeat the DISTINCT ON expressions do not order the rows within a group.
 		for len(order) > 0 && containsExpr(n.On, order[0].Expr) {
 			order = order[1:]
 		}
@@ -241,6 +244,7 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 	}
 	in := d.propertiesOf(n.Input)
 	p := properties{retractReason: "an aggregate whose groups no watermark closes", awaitedWatermark: in.awaitedWatermark, growsWith: d.growthOfAggregate(n, in.growsWith)}
+	// Without GROUPING SETS the groups are a unique key. With them, there is no key, and no event time unless a watermark closes the groups.
 	if n.Sets == nil {
 		p.uniqueness = in.uniqueness.project(n.Groups, d.streamSemantics)
 		p.keys = uniqueBy(indexes(len(n.Groups))).keys
@@ -255,6 +259,7 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 	closing := slices.DeleteFunc(d.closingGroups(n), func(group int) bool { return !inAllSets(n, group) })
 	p.retractReason, p.awaitedWatermark, p.eventTimes = "", true, groups.closedBy(closing)
 	p.delaysAllEvents = true
+	// The end of a session follows from its keys and its start, so it is left out of the unique key.
 	if s := d.groupsSessions(n); s != nil && n.Sets == nil {
 		p.keys = uniqueBy(slices.DeleteFunc(indexes(len(n.Groups)), func(group int) bool { return slices.Contains(s.ends, group) })).keys
 	}
@@ -284,6 +289,7 @@ func (d *deriver) window(n *plan.Window) properties {
 		d.warnOfWindow(n, p.growsWith)
 		return p
 	}
+	// A closed session arrives whole, so functions over it delay no row. The time of its last event becomes a new event time.
 	if w.sessions != nil {
 		p.bySession = true
 		if computesSessionEnd(n) {
@@ -316,6 +322,7 @@ func (d *deriver) join(n *plan.Join) properties {
 	}
 	p := properties{retractReason: cmp.Or(l.retractReason, r.retractReason), awaitedWatermark: l.awaitedWatermark || r.awaitedWatermark, growsWith: cmp.Or(l.growsWith, r.growsWith),
 		uniqueness: joinedUniqueness(n, &l.uniqueness, &r.uniqueness, width)}
+	// A lookup joins each left row once, and later changes of the right side revise nothing. The order is kept if a row has at most one partner.
 	if isTemporalJoin(n) || d.isImplicitLookup(n) {
 		p.retractReason = ""
 		p.ordered = l.ordered && r.isKeyCoveredBy(n.RightKeys)
@@ -362,6 +369,7 @@ func (d *deriver) joinsAsOfEmit(events, table plan.Node) bool {
 func (d *deriver) lateral(n *plan.Join) properties {
 	p := *d.propertiesOf(n.Left)
 	p.uniqueness = uniqueness{}
+	// parts has the subqueries of the right side that read relations. If there is none, each left row is only expanded, and keeps its properties.
 	var parts []*properties
 	optimize.ReplaceIndependent(n.Right, func(part optimize.Independent) plan.Node {
 		parts = append(parts, d.propertiesOf(part.Query))

@@ -83,6 +83,7 @@ func pushFunctions(n plan.Node, rules catalog.Semantics) plan.Node {
 
 func pushAggregate(n *plan.Aggregate, rules catalog.Semantics) plan.Node {
 	a := *n
+	// The projections between the Aggregate and the join are merged into the Aggregate, unless that makes its expressions too large.
 	for {
 		if plan.HasSubquery(&a) || plan.HasSubquery(a.Input) { // Subqueries refer to columns by index, and the rewrite would move those columns.
 			return &a
@@ -193,6 +194,8 @@ func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.No
 		}
 		return i + len(left)
 	}
+	// The new join k has the left columns, the left calls, the right columns and the right calls, in that order. replace rewrites an
+	// expression for that layout, in which each pushed call is a column.
 	replace := func(e expr.Expr) expr.Expr {
 		return rewrite(e, func(x expr.Expr) expr.Expr {
 			if c, ok := x.(*expr.Column); ok && c.Depth == 0 {

@@ -91,6 +91,7 @@ func approximate(v row.Value) float64 {
 // near is the op.RegroupSpec.Near of the span: it reports whether two sort keys may be within the span of each other. A sort key is one byte
 // for NULL, and otherwise one byte followed by the encoded value (see keyMaker).
 func (s *rangeSpan) near(a, b []byte) bool {
+	// A NULL is near only to another NULL.
 	if len(a) == 1 || len(b) == 1 {
 		return len(a) == len(b)
 	}
@@ -99,6 +100,7 @@ func (s *rangeSpan) near(a, b []byte) bool {
 	if errFirst != nil || errSecond != nil {
 		return true
 	}
+	// rounding is a relative tolerance for the errors of floating-point arithmetic.
 	x, y, span, rounding := approximate(first), approximate(second), s.preceding+s.following, 1e-14
 	if s.key.OID == row.Float4 {
 		rounding = 1e-6

@@ -69,6 +69,7 @@ var (
 // to the operator's input, and count from 1.
 func formatLabel(label string) string {
 	var constants []string
+	// Each constant is replaced by its number between two NUL bytes, and is put back at the end.
 	label = constantPattern.ReplaceAllStringFunc(label, func(quoted string) string {
 		value := strings.TrimSuffix(quoted, "::")
 		constants = append(constants, "'"+strings.ReplaceAll(value[1:len(value)-1], "'", "''")+"'::")

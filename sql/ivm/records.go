@@ -18,6 +18,7 @@ func checkRecords(n plan.Node, need map[int]bool) error {
 	for i := range need {
 		types = append(types, n.Columns()[i].Type)
 	}
+	// A Project computes only the columns in need, so its other expressions do not matter.
 	if _, projects := n.(*plan.Project); !projects {
 		types = append(types, typesOf(plan.Exprs(n))...)
 	}
@@ -52,11 +53,14 @@ func (c *compiler) keyLabel(k *keyColumn) string {
 	return k.String()
 }
 
-// withLegacyExprs rewrites the expressions of a plan to behave as in earlier releases. A whole-row reference is then never NULL, and case
-// mapping and GREATEST ignore collations.
+// withLegacyExprs rewrites the expressions of a plan to behave as in earlier releases, in two ways. Case mapping, GREATEST and LEAST ignore
+// collations (expr.Uncollated). And a whole-row reference, such as t in SELECT t FROM s LEFT JOIN t, is a record of NULLs instead of NULL where
+// the outer join has no row of t.
 func withLegacyExprs(node plan.Node) plan.Node {
 	return plan.RewriteExprs(node, func(root expr.Expr, _ int) expr.Expr {
 		return rewrite(expr.Rewrite(root, expr.Uncollated), func(e expr.Expr) expr.Expr {
+			// The binder writes such a reference as CASE WHEN witness IS NOT NULL THEN ROW(...) END, where witness is a column that is NULL only if
+			// t has no row. The ROW(...) alone replaces that CASE. For any other expression, nil makes rewrite descend into its children.
 			c, ok := e.(*expr.Case)
 			if !ok || len(c.Whens) != 1 || c.Else != nil {
 				return nil

@@ -63,6 +63,7 @@ func (c *compiler) recursion(b *plan.Binding) (*nodeOutput, error) {
 			return nil, err
 		}
 	}
+	// While the recursive term is compiled, its reference to the query reads the head of the loop. Later references read the loop's result.
 	rows.wire = c.graph.Head(head, label)
 	c.bindings[b] = rows
 	derived, err := c.compileTerm(b.Recursive, b.Cols)

@@ -21,12 +21,14 @@ import (
 // emits the computed rows on which the old query's output expressions failed. And it holds back the events on which the old query failed, and
 // applies them at the end. Those events are not late then, because they have held the watermark back.
 func (r *resumer) replay(ctx context.Context, latePoints []latePoint, yield func(processors.Batch) error) error {
+	// While SelectResults is in force, only the computed rows on which the old query failed reach the output, so that output is emitted.
 	if r.timed.correctable && r.timed.moment.AwaitsCorrection {
 		r.timed.SelectResults(r.takeFailedResults)
 		r.yieldReplayed = yield
 	}
 	withheld := make([][]arrow.Record, len(r.inputs))
 	for k, in := range r.inputs {
+		// If all events wait for the watermark, a failed event has affected no emitted row, and is replayed in its place like any other.
 		if len(r.pendingFailures) > 0 && !r.timed.delaysAllEvents {
 			in.filter = func(b processors.Batch) processors.Batch { return r.withhold(r.timed.eventInputs[k], b, &withheld[k]) }
 		}
@@ -77,6 +79,7 @@ func (r *resumer) takeFailedResults(b processors.Batch) processors.Batch {
 // replayLatePoints feeds the graph the stored events. At each point where late rows arrived, it sets the watermarks that were
 // recorded there. It ends at the stored watermarks.
 func (r *resumer) replayLatePoints(ctx context.Context, latePoints []latePoint) error {
+	// The replay ends at the stored watermark, except in a stream whose watermark a producer's wrong clock has moved into the future.
 	r.watermarks.replayEnd = func(s *eventStream) int64 {
 		if _, isWrong := r.wrongClocks[s]; isWrong {
 			return s.watermark.Old
@@ -88,6 +91,7 @@ func (r *resumer) replayLatePoints(ctx context.Context, latePoints []latePoint) 
 	if err != nil {
 		return err
 	}
+	// The late points were numbered from firstLatePoint up to end.number, so a shorter list means that some are lost or invalid.
 	r.lacksLatePoints = int64(len(latePoints)) < r.stored.end.number-r.stored.firstLatePoint
 	var ranges []replayRange
 	for _, x := range latePoints {
@@ -96,6 +100,7 @@ func (r *resumer) replayLatePoints(ctx context.Context, latePoints []latePoint) 
 			maxWatermark: x.watermarksFor(r.watermarks.streams),
 		})
 	}
+	// A last range has the rows after the last late point. replayClockJump takes over from the first range with an implausible watermark.
 	for _, next := range append(ranges, replayRange{r.coveredRows, r.watermarkOf}) {
 		for s := range r.wrongClocks {
 			if next.maxWatermark(s) > s.maxPlausibleTime(r.now) {
@@ -130,6 +135,7 @@ func (r *resumer) indexAt(x *latePoint, in *storedRows) int {
 		return r.coveredRows(in)
 	}
 	s := in.streams[0]
+	// The difference of the two counts is the number of rows that the view had read after x.
 	return r.coveredRows(in) - int(max(s.consumed.rows-x.inputs[x.find(s)].rows, 0))
 }
 
@@ -211,6 +217,7 @@ func (r *resumer) replayClockJump(ctx context.Context, jump replayRange) error {
 			return jump.maxWatermark(s)
 		}
 	}
+	// from is the least watermark that these streams have without their wrong times. until is the greatest of their earliest wrong times.
 	from, until := op.Never, op.Before
 	for s, earliest := range r.wrongClocks {
 		from, until = min(from, s.watermarkFor(s.reached)), max(until, earliest)
@@ -229,6 +236,7 @@ func (r *resumer) replayClockJump(ctx context.Context, jump replayRange) error {
 			break
 		}
 	}
+	// The recorded late points no longer describe this state, so they are all discarded.
 	r.watermarks.firstLatePoint = r.watermarks.nextLatePoint
 	return r.replayRange(ctx, replayRange{r.coveredRows, func(s *eventStream) int64 {
 		if _, isWrong := r.wrongClocks[s]; isWrong {

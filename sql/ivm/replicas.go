@@ -100,6 +100,8 @@ func (p *Program) Triggers() (streams []delta.RelationID) {
 		streams = slices.Clone(t.lookupStreams)
 	}
 	c := t.finalWatermarks
+	// Clearing watermarksBit maps the delta that carries an input's watermarks to that input. An input without a watermark, such as a table,
+	// is read as it is when a window closes.
 	lacksWatermark := func(id delta.RelationID) bool { return !c.follows(id &^ watermarksBit) }
 	if c != nil && (t.readsClock || slices.ContainsFunc(t.inputs, lacksWatermark)) {
 		for _, s := range c.streams {

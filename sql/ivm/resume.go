@@ -161,6 +161,7 @@ func (r *resumer) needsRows(in *storedRows) bool {
 
 // open prepares to read the stored rows of an input, and restores the event times of the input's streams (see restore).
 func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
+	// Column 0 ensures that some column is read. The columns of the EventID are needed only if failed events are to be recognized by their ids.
 	columns := []int{0}
 	if !r.timed.delaysAllEvents {
 		columns = idColumns(rel, len(rel.Columns))
@@ -169,6 +170,7 @@ func (r *resumer) open(rel *catalog.Relation) (*storedRows, error) {
 	if err != nil {
 		return nil, err
 	}
+	// openStored counts the rows only of an input that has a watermark.
 	if len(in.streams) == 0 && r.needsRows(in) {
 		in.rows, err = countRows(r.read, rel.ID)
 	}
@@ -210,6 +212,7 @@ func (r *resumer) restore(s *eventStream) error {
 	s.streamState = was.streamState
 	s.reached = max(was.reached, s.announced)
 	s.futureTimes = nil
+	// known is the StreamTracker's progress. It is ignored if the Fill only rebuilds the same state (Repeats).
 	known, incomplete := r.watermarks.initialProgress.decode(s.id)
 	switch {
 	case r.Repeats:
@@ -276,9 +279,11 @@ func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) erro
 	}
 	for _, s := range r.watermarks.streams {
 		if missed := r.Missed[s.id]; missed > 0 {
+			// The event time of the last row is not known here, and op.Before stands for that.
 			s.consumed = rowsRead{s.consumed.rows + int64(missed), op.Before}
 		}
 	}
+	// minWatermark expects event times and subtracts each stream's delay, so that delay is first added to the stream's watermark.
 	r.watermarks.watermark.New = r.watermarks.minWatermark(func(s *eventStream) int64 { return addSaturating(s.watermark.New, s.delay) })
 	all := replayRange{endRow: func(in *storedRows) int { return in.rows }, maxWatermark: func(s *eventStream) int64 { return s.watermarkFor(s.reached) }}
 	if err := r.timed.feedStored(ctx, r.at, r.inputs, all, yield); err != nil {

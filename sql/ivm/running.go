@@ -76,6 +76,7 @@ func (r *runningFunction) defineAggregate() bool {
 		if len(call.Args) == 0 {
 			r.updates[0] = countWhere(0, everyRow)
 		}
+		// All state starts as NULL, which countIn reads as 0.
 		r.result = func(_ *expr.Ctx, state row.Row) (row.Value, error) { return row.NewInt(countIn(state[0])), nil }
 	case name == "sum" || name == "avg":
 		plus := expr.Lookup("+", call.Typ.OID, call.Typ.OID)
@@ -83,6 +84,7 @@ func (r *runningFunction) defineAggregate() bool {
 			return false
 		}
 		add, err := expr.Compile(&expr.Call{Func: plus, Typ: call.Typ, Args: []expr.Expr{&expr.Column{Typ: call.Typ}, &expr.Column{Index: 1, Typ: call.Typ}}})
+		// The argument is converted to the result type, so that the sum is computed in that type.
 		call.Args = []expr.Expr{expr.Convert(call.Args[0], call.Typ)}
 		r.updates = []stateUpdate{combineWith(func(env *expr.Ctx, a, b row.Value) (row.Value, error) { return add(env, row.Row{a, b}) })}
 		return err == nil && (name == "sum" || r.defineMean(countWhere(1, present)))
@@ -121,6 +123,7 @@ func (r *runningFunction) defineMean(count stateUpdate) bool {
 // new span, and the time at which the current span began.
 func (r *runningFunction) defineDeduplication() {
 	r.span = r.call.Args[1].(*expr.Const).Value.Int()
+	// The updates run in order, so the second one sees the Boolean that the first has just stored in state[0].
 	r.updates = []stateUpdate{
 		func(_ *expr.Ctx, state row.Row, time row.Value, _ bool) (row.Value, error) {
 			return row.NewBool(expr.BeyondSpan(state[1], time, r.span)), nil

@@ -70,6 +70,7 @@ func runningLag(call *plan.WindowCall) *runningFunction {
 		return nil
 	}
 	offset, ok := rowOffset(shiftOf(call))
+	// last is the n of lag(x, n), and missing is the result for the first n rows: NULL, or the call's third argument.
 	missing, last := row.Null, int(-offset)
 	if len(call.Args) > 2 {
 		given, isConstant := call.Args[2].(*expr.Const)
@@ -118,6 +119,7 @@ func runningRoutine(call *plan.WindowCall) *runningFunction {
 		return acc, err
 	}
 	r := &runningFunction{call: *call, byPeers: call.Frame.Mode != plan.Rows}
+	// A running function has a single argument, so the aggregate's arguments are packed into a record.
 	r.call.Args = []expr.Expr{&expr.Record{Fields: call.Args, Typ: row.T(row.Record)}}
 	r.updates = []stateUpdate{func(env *expr.Ctx, state row.Row, args row.Value, _ bool) (row.Value, error) {
 		acc, err := resume(state[0])
@@ -172,6 +174,7 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 	next := runs.Start
 	for i := range runs.Blocks {
 		block := &runs.Blocks[i]
+		// A block starts from the preceding block's state if it Continues, from its saved Carry if it has one, and otherwise from NULLs.
 		if !block.Continues {
 			clear(carry)
 		}
@@ -244,6 +247,7 @@ func (w *runningWindow) addPeers(env *expr.Ctx, carry row.Row, peers []row.Row, 
 		switch {
 		case err == nil:
 			good, divided.HasBegun = append(good, one), true
+		// Only an error that the row's data has caused becomes a fault of that row, whose changes to the carry are then undone.
 		case processors.DataError(stopOnRunaway(err)) == nil:
 			return nil, stopOnRunaway(err)
 		default:

@@ -28,6 +28,7 @@ func (c *compiler) noteSelection(n *plan.Filter) {
 	if !ok || scan.Late {
 		return
 	}
+	// The loop visits the conjuncts from left to right, up to the first one that can serve as a Selection.
 	conds := []expr.Expr{n.Cond}
 	for len(conds) > 0 {
 		cond, s := conds[0], Selection{Relation: scan.Relation.ID, Column: -1}

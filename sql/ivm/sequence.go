@@ -96,6 +96,7 @@ func (p *partition) reportFault(i int, cause error) {
 func (p *partition) reject(i int, cause error) {
 	p.trackIndexes()
 	p.Faults = append(p.Faults, op.RowFault{Row: p.originalIndexes[i], Err: cause})
+	// The rows before i move up by one place, over the removed row, and the first place is then dropped.
 	copy(p.rows[1:], p.rows[:i])
 	copy(p.Times[1:], p.Times[:i])
 	copy(p.originalIndexes[1:], p.originalIndexes[:i])
@@ -114,6 +115,7 @@ func (c *compiler) sequence(q machineSpec) (*nodeOutput, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A session arrives whole when it closes, and its start is behind the watermark by then. KeepLate releases such rows at once.
 	if q.sessions != nil {
 		return c.addSequence(s, q, op.SequenceSpec{KeepLate: true}, c.derived.frontierOfSessions(q.sessions))
 	}
@@ -123,6 +125,7 @@ func (c *compiler) sequence(q machineSpec) (*nodeOutput, error) {
 
 // addSequence adds a state machine over a compiled input. The machine gets each row once the watermark f has passed it.
 func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpec, f *frontier) (*nodeOutput, error) {
+	// The event time is computed together with the partition keys, as the last of them.
 	s, keys, err := c.addGroupKeys(s, append(slices.Clip(q.partitionBy), q.time))
 	if err != nil {
 		return nil, err
@@ -154,6 +157,7 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 	c.timed.watermarks.addDueCheck(g, operator.Due)
 	c.timed.hasSequence = true
 	c.timed.eventLifetime = addSaturating(c.timed.eventLifetime, q.eventLifetime)
+	// The waits let CREATE OR REPLACE check that a new query emits at the same watermarks (waits.go). Session windows register their own.
 	w := watermarkWait{kind: "in order", frontier: g}
 	if q.waitsFor != "" {
 		w.kind = q.waitsFor + " by " + describeByName(q.input, q.partitionBy)
@@ -204,6 +208,7 @@ func (m *machine) run(ctx context.Context, groups op.Groups, turns []op.Turn, wa
 		p.rows = rows[:count:count]
 		p.originalIndexes = nil
 		rows = rows[count:]
+		// A data error stays in p.Err, and fails only this partition. Any other error fails the step.
 		if p.Err = stopOnRunaway(m.takeTurn(ctx, p)); p.Err != nil && processors.DataError(p.Err) == nil {
 			return nil, nil, p.Err
 		}
@@ -218,6 +223,7 @@ func (m *machine) takeTurn(ctx context.Context, p *partition) (err error) {
 			return err
 		}
 	}
+	// The machine shortens p.Times when it removes rows. The operator needs the original length, and a p.Drop that counts the original rows.
 	times := p.Times
 	err = m.machineSpec.run(ctx, p)
 	p.Times = times

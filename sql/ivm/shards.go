@@ -71,6 +71,7 @@ const clockStep = int64(time.Second / time.Microsecond)
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
 	c, now := newWatermarkTracker(nil), at.UnixMicro()
+	// The reports of each stream are merged into one eventStream. lowest has the least event time that any shard has applied for it.
 	lowest := map[*eventStream]int64{}
 	for _, t := range seen {
 		rel, ok := snap.ByID(t.Stream)
@@ -101,6 +102,7 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 	for _, s := range c.streams {
 		// A stream that has never had a record infers its event time from the view's other streams (silent.go).
 		reached := max(s.reachedAt(now), c.inferEventTime(s, now))
+		// A time beyond the newest event comes from the idle timeout, and is announced only in steps of at least clockStep.
 		if reached > lowest[s] && (reached <= s.overall.newest || reached-clockStep >= lowest[s]) {
 			list = append(list, Announcement{view, s.id, reached})
 		}

@@ -53,6 +53,7 @@ func (s *eventStream) inferredTimeAt(now int64) int64 {
 		return op.Before
 	}
 	for _, source := range s.sources {
+		// recent[0] is the progress before the last step, so recent[1] is the stream's first append.
 		if len(source.recent) > 1 {
 			now = min(now, source.recent[1].activeAt)
 		}

@@ -92,6 +92,7 @@ func (t *timedCircuit) tierStepper(ctx context.Context, to delta.Position) stepp
 		return t.bufferingStepper(ctx, to)
 	}
 	return func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
+		// hidden collects the rows of expired buckets from each piece. They are returned with the rest of the output, where stepTier finds them.
 		var hidden []processors.Batch
 		size := limit.Bytes(0)
 		takeShown := func(b processors.Batch) error {

@@ -41,6 +41,7 @@ func (p *Program) Skip(m *Moment, to delta.Position) bool {
 func (p *Program) needsAnyTick() bool {
 	last := &p.timed.moment
 	mayAlwaysChange := p.ChangesWithClock || p.timed.volatile
+	// The moment of a backfill has no Catalog. Partial marks a step inside a large append, and Ahead a backfill in the background.
 	hasTakenWholeTick := last.Catalog != nil && !last.Partial && !last.Ahead
 	return mayAlwaysChange || !hasTakenWholeTick
 }

@@ -22,6 +22,7 @@ func approximateMonotonicArg(e expr.Expr) (arg expr.Expr, buckets bool) {
 	case *expr.Cast:
 		from := e.Arg.Type()
 		switch {
+		// A cast to an integer rounds, and so forms buckets. In the next case, so does a cast of text to a date.
 		case isNumber(from) && isNumber(e.To):
 			return e.Arg, isInteger(e.To) && !isInteger(from)
 		case isTime(from) && e.To.OID == row.Text, from.OID == row.Text && (isTime(e.To) || isNumber(e.To)):
@@ -62,6 +63,7 @@ func lessRemainder(e *expr.Call) expr.Expr {
 // isMonotonicIn reports whether the call e is a non-decreasing function of e.Args[at], which must be its only argument that is not constant.
 // buckets reports whether the call maps many values of that argument to one result.
 func isMonotonicIn(e *expr.Call, at int) (rises, buckets bool) {
+	// In a call with two arguments, other is the text of the constant one, such as the field of extract or the divisor.
 	from, other := e.Args[at].Type(), constantText(e.Args[len(e.Args)-1-at])
 	positive := other != "" && other[0] != '-' && strings.ContainsAny(other, "123456789")
 	switch e.Func.Name {
@@ -108,6 +110,7 @@ func labelTimeline(n plan.Node, e expr.Expr) (t *timeline) {
 	hasYear := ok && call.Func.Name == "to_char" && strings.Contains(constantText(call.Args[1]), "yy")
 	for _, part := range expr.Children(e) {
 		if t = timelineOf(n, part); t != nil && (t.bucketed || hasYear) {
+			// The bucket's function becomes e, with the argument part replaced by its own function of the time column.
 			column := t.lowerBound
 			t.lowerBound = rewrite(e, func(x expr.Expr) expr.Expr {
 				if x == part {

@@ -123,6 +123,7 @@ const (
 // dependsOnBatches reports whether a plan may fail or succeed depending on how its scans divide their rows into batches. For example, EXISTS
 // stops at the first row, but a division below it is evaluated for the whole first batch. read says how much of n's output is read.
 func dependsOnBatches(n plan.Node, read demand) bool {
+	// The switch turns read into the demand that n makes of its inputs. Aggregates, sorts and windows read all rows before they return one.
 	switch n.(type) {
 	case *plan.Scan:
 		return read == firstBatches
@@ -134,6 +135,7 @@ func dependsOnBatches(n plan.Node, read demand) bool {
 		if read == firstRows && slices.ContainsFunc(plan.Exprs(n), computesValues) {
 			read = firstBatches
 		}
+	// Any other node is assumed both to stop early and to be able to fail.
 	default:
 		read = firstBatches
 	}

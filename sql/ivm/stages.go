@@ -78,6 +78,7 @@ func (p *Program) TakeRuns() (runs Runs) {
 // is their number. An element of r that covers further rows too is divided. If all is set, TakeFirst removes every element.
 func (r *Runs) TakeFirst(view delta.RelationID, rows int64, all bool) delta.Delta {
 	countOf := func(run row.Row) int64 { return run[0].Int() }
+	// The first n elements are removed whole, and rows becomes the number of rows that they leave uncovered.
 	n := 0
 	for ; n < len(*r) && (all || countOf((*r)[n]) <= rows); n++ {
 		rows -= countOf((*r)[n])

@@ -117,6 +117,7 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 			mayHaveEvents := t.catalog == nil || t.catalog.Version(rel.ID) != 0 // The stream may have existed before this catalog.
 			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: mayHaveEvents}
 		}
+		// A watermark never falls, so when the delay is raised, the watermark under the old delay becomes the stream's floor.
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
 			// s.reached is reset before the floor is computed. A checkpoint does not store s.reached, so a floor that depended on it would differ
 			// after a restart.
@@ -131,6 +132,7 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 		t.streams[rel.ID] = s
 		t.changed = append(t.changed, s)
 		s.isChanged = true
+		// This entry is a placeholder, which the method Streams fills in because the stream is marked as changed.
 		t.last = append(t.last, &StreamProgress{Stream: rel.ID})
 	}
 	slices.SortFunc(t.last, func(a, b *StreamProgress) int { return cmp.Compare(a.Stream, b.Stream) })
@@ -179,6 +181,7 @@ func (t *StreamTracker) TakePart(snap *catalog.Snapshot, now time.Time, stream d
 	for _, a := range partAppends(stream, now, deltas) {
 		s.read(a, rows)
 	}
+	// The rows that no Append describes count for all partitions. The next part is a new delta, so the row index starts again.
 	s.read(Append{Partition: AllPartitions, End: rows.Len(), Time: now}, rows)
 	s.rowsObserved = 0
 }
@@ -201,6 +204,7 @@ func (t *StreamTracker) Take(snap *catalog.Snapshot, m *Moment, deltas map[delta
 			s.read(a, deltas[s.id])
 			uncommitted = append(uncommitted, s)
 		}
+		// The appends of one atomic write take effect together, after the last of them.
 		if a.More {
 			continue
 		}
@@ -226,6 +230,7 @@ func (s *trackedStream) read(a Append, rows delta.Delta) {
 	if end := min(a.End, rows.Len()); end > s.rowsObserved {
 		s.advance(a.Time.UnixMicro())
 		s.rows = rows
+		// The tracker counts no late rows, so it passes op.Before, which precedes all times, as the watermark.
 		s.observeAppend(a, op.Before)
 		s.rows, s.rowsObserved = delta.Delta{}, end
 	}

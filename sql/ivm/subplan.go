@@ -91,6 +91,7 @@ func (p *subplan) run(ctx context.Context, groups []op.Groups) (arrow.Record, er
 	defer b.Release()
 	from, current := make([]int, len(groups)), &groupSource{make([][]row.Row, len(groups))}
 	total := 0
+	// groups[i].Ends[g] is where group g ends among the rows of input i. A group without rows in the first input has no result.
 	for g := range groups[0].Ends {
 		for i := range p.inputs {
 			end := groups[i].Ends[g]
@@ -132,6 +133,7 @@ func (p *subplan) runGroup(ctx context.Context, group *groupSource, b *row.Build
 			}
 		}
 		*total += int(size)
+		// CheckCeiling fails if the result has grown so large that the operator must compute it in pieces instead.
 		if err := op.CheckCeiling(ctx, *total); err != nil {
 			return err
 		}
@@ -160,6 +162,7 @@ func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill,
 			err = cmp.Or(memory.Err, err)
 		}
 	}()
+	// The expressions use the view's time zone, and the version of the SQL semantics under which the view was defined.
 	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.timed.zone, time.UTC)).ForView(p.timed.program.options.corrections()), options)
 	if err != nil {
 		return err

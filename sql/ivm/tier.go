@@ -199,6 +199,7 @@ func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step st
 	}
 	tier.horizon = horizon
 	changes, err := t.mergeWithHistory(step(inputs))
+	// A horizon of op.Before means that no bucket has ever expired.
 	if err != nil || horizon == op.Before {
 		return changes, err
 	}

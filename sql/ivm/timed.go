@@ -152,6 +152,8 @@ type timedCircuit struct {
 func (t *timedCircuit) attachGraph(graph *circuit.Circuit) *timedCircuit {
 	t.Circuit, t.now = graph, op.Before
 	t.readsClock = slices.Contains(graph.Inputs(), clock.ID)
+	// The clock and the late rows (lateBit) are pseudo-relations whose deltas are made here, so the caller does not supply them. It does supply
+	// the watermarks of the inputs, and the changes to the expired rows of input views (ExpiredOf).
 	t.inputs = slices.DeleteFunc(graph.Inputs(), func(id delta.RelationID) bool { return id == clock.ID || id&lateBit != 0 })
 	if t.watermarks != nil {
 		for _, id := range t.watermarks.inputs() {
@@ -204,6 +206,8 @@ func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]del
 	if !dependsOnTime && t.history == nil && t.ownsRow == nil { // Nothing has to be done before or after the graph's step.
 		return t.stepGraph(ctx, deltas, to)
 	}
+	// A large output leaves the step in pieces, through the Overflow in ctx. graphOverflow wraps that Overflow to filter the pieces, and
+	// output.begin below wraps it again to count them and keep them in order.
 	ctx = processors.WithOverflow(ctx, t.graphOverflow(processors.OverflowOf(ctx)))
 	if t.moment.Expiring {
 		return t.expirePart(ctx, to)
@@ -211,6 +215,7 @@ func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]del
 	if t.watermarks != nil {
 		ctx = t.watermarks.output.begin(ctx)
 	}
+	// A view that merges the results of shards gets all its inputs packed into one table (arrivals.go).
 	if t.arrivals != nil {
 		arrived, err := t.arrivals.unpack(deltas[t.arrivals.Table])
 		for _, d := range arrived {
@@ -231,6 +236,7 @@ func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]del
 	}
 	out := delta.Delta{Relation: t.View(), From: t.Position(), To: to}
 	step := t.stepper(ctx, to)
+	// Rows that expire from an input view still count in this view's time buckets, so withExpired cancels their deletes.
 	for _, k := range t.keptInputs {
 		all, err := k.withExpired(inputs)
 		if err != nil {
@@ -240,6 +246,7 @@ func (t *timedCircuit) Step(ctx context.Context, deltas map[delta.RelationID]del
 	}
 	var b processors.Batch
 	var err error
+	// The watermarkTracker may step the graph several times in a tick, so its output is consolidated. stepTier applies the retention.
 	switch {
 	case t.watermarks != nil && t.tier != nil:
 		b, err = t.stepTier(inputs, func(inputs map[delta.RelationID]delta.Delta) (processors.Batch, error) {
@@ -292,6 +299,7 @@ func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit
 	t.moment.AwaitsCorrection = false // Otherwise a cluster member that backfills would record different failing events than the other members.
 	read = t.withHiddenRows(read)
 	defer t.dropHiddenRows()
+	// The backfill omits expired time buckets, but none that the view had stored until now.
 	if t.tier != nil {
 		t.tier.horizon = min(t.tier.horizonAt(t.timing, t.moment.Now), t.history.oldest())
 		yield = t.tier.withoutExpired(yield)
@@ -300,6 +308,8 @@ func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit
 		t.history.rows.commit()
 		yield = t.history.onlyNewRows(yield)
 	}
+	// With byTime, the inputs that have a watermark are fed last, while the watermarks rise. Otherwise all rows are loaded at once, and the
+	// watermarks are then found from the stored event times.
 	byTime := t.canFillByTime()
 	err := t.fillWithout(ctx, at, read, func(id delta.RelationID) bool { return byTime && t.watermarks.follows(id) }, yield)
 	if err != nil || t.watermarks == nil {
@@ -320,6 +330,7 @@ func (t *timedCircuit) fill(ctx context.Context, at delta.Position, read circuit
 // the function follows returns true. The caller feeds those inputs afterwards, in steps.
 func (t *timedCircuit) fillWithout(ctx context.Context, at delta.Position, read circuit.Source, follows func(delta.RelationID) bool, yield func(processors.Batch) error) error {
 	return t.Fill(ctx, at, func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
+		// No stored row counts as late, so the pseudo-relations of late_rows() (lateBit) start empty.
 		if id&lateBit != 0 || follows(id) {
 			return nil
 		}

@@ -195,6 +195,7 @@ func (t *timedCircuit) fillByTime(ctx context.Context, at delta.Position, read c
 	c, inputs := t.watermarks, []*storedRows{}
 	c.filling = true
 	for i, s := range c.streams {
+		// A relation with several event-time columns has several entries in c.streams, and is opened only once.
 		if slices.ContainsFunc(c.streams[:i], func(earlier *eventStream) bool { return earlier.id == s.id }) {
 			continue
 		}

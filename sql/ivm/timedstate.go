@@ -213,6 +213,7 @@ func (h *history) fields(f fieldCodec) error {
 	for i := range h.floors {
 		f.int64s(&h.floors[i])
 	}
+	// Only the rows in memory are in the checkpoint. Rows that have been evicted stay on disk, and h.rows.ordered is then empty.
 	for i := range f.count(len(h.rows.ordered), math.MaxInt) {
 		if f.w != nil {
 			f.w.Bytes(h.rows.ordered[i].row)
@@ -269,11 +270,13 @@ func (t *timedCircuit) Checkpoint(out io.Writer) error {
 
 // Restore implements processors.Circuit.
 func (t *timedCircuit) Restore(in io.Reader) error {
+	// version stays 0 if the checkpoint has no times section.
 	buffered, version := bufio.NewReader(in), byte(0)
 	if start, _ := buffered.Peek(len(timedMagic) + 1); len(start) > len(timedMagic) && string(start[:len(timedMagic)]) == timedMagic {
 		version = start[len(timedMagic)]
 		_, _ = buffered.Discard(len(start))
 	}
+	// Before version 2, the expired rows of some input views were subtracted. needsFloor makes the view leave those buckets subtracted.
 	for _, k := range t.keptInputs {
 		k.needsFloor = version < versionWithoutTxns && t.keepsExpiredSinceV2(k)
 	}

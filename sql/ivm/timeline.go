@@ -90,6 +90,7 @@ func timelineOf(n plan.Node, e expr.Expr) *timeline {
 	if c, ok := e.(*expr.Column); ok && c.Depth == 0 {
 		return columnTimeline(n, c.Index)
 	}
+	// hop() and cumulate() give a time several windows. The lower bound is the earliest of them.
 	if call, ok := e.(*expr.Call); ok && call.Func == expr.HopStarts {
 		t := timelineOf(n, call.Args[0])
 		if t != nil {
@@ -117,6 +118,8 @@ func timelineOf(n plan.Node, e expr.Expr) *timeline {
 	t := timelineOf(n, arg)
 	if t != nil {
 		t.bucketed, t.approximate = t.bucketed || buckets, t.approximate || loose
+		// The new lower bound is e, with its argument replaced by that argument's own lower bound. An approximate form may have the argument
+		// twice, as x - x % 60 does.
 		t.lowerBound = rewrite(e, func(x expr.Expr) expr.Expr {
 			if x == arg || loose && expr.Equal(x, arg) {
 				return t.lowerBound
@@ -189,6 +192,7 @@ func groupTimeline(n *plan.Aggregate, i int) *timeline {
 	if t == nil {
 		return nil
 	}
+	// A group is emitted when its bucket closes, at the latest. A group by a plain time has no such bound.
 	t.grouped, t.delay = t.bucketed, max(t.delay, delayUntilClose)
 	if !t.bucketed {
 		t.delay = unknownDelay
@@ -206,6 +210,7 @@ func unionTimeline(n *plan.SetOperation, i int) *timeline {
 		return nil
 	}
 	t.bucketed, t.scans = t.bucketed && other.bucketed, append(t.scans, other.scans...)
+	// t describes only the left branch, so it is marked as unfit for closing windows and for a retention.
 	t.approximate, t.unordered, t.fromSeveralScans = true, true, true
 	return t
 }
@@ -221,6 +226,7 @@ func passedTimeline(n plan.Node, i int) *timeline {
 			continue
 		}
 		t := columnTimeline(in, i)
+		// Only a join with a lookup() table is certain to emit each left row at once.
 		if j, ok := n.(*plan.Join); t != nil && !(ok && side == 0 && j.Temporal()) {
 			t.delay = unknownDelay
 		}

@@ -39,6 +39,7 @@ func (c *compiler) limit(n *plan.Limit) (*nodeOutput, error) {
 		input, keys = s.Input, s.Keys
 	}
 	spec := op.TopKSpec{Offset: offset, Limit: count}
+	// WITH TIES keeps the rows whose rank() is at most the count.
 	if n.WithTies {
 		spec.Ranking = op.Rank
 	}

@@ -44,16 +44,19 @@ func (p *Program) WithWarningsFor(timing catalog.Timing) *Program {
 // Aggregate's input grow, or nil. The result is that stream if the groups grow with it, and otherwise nil. growthOfAggregate also records the
 // warnings about the Aggregate's state.
 func (d *deriver) growthOfAggregate(n *plan.Aggregate, stream *catalog.Relation) *catalog.Relation {
+	// The Aggregate whose groups the retention removes (d.expiring) is bounded.
 	if stream == nil || d.expiring != nil && n == d.lowered[d.expiring] {
 		return nil
 	}
 	_, line := windowKey(n, func(_ int, t *timeline) bool { return !t.approximate || t.fromSeveralScans })
 	switch {
+	// Groups that a watermark closes leave the state, and session windows give their own warning.
 	case d.closesGroups(n) || sessionsOf(n.Input) != nil:
 	case line != nil:
 		d.warn("all windows of stream %q are kept: %s", stream.Name, watermarkHint(line))
 	case risesWithTime(n.Input, n.Groups) && len(d.closingGroups(n)) > 0:
 		d.warn("a group for each time of stream %q is kept: the watermark bounds them in a view WITH (emit = 'on_window_close')", stream.Name)
+	// Any other groups count as bounded by the number of their keys.
 	default:
 		storesValues := func(c plan.AggregateCall) bool { return c.Distinct || (len(c.OrderBy) > 0 && !d.foldsInOrder(n, &c)) }
 		if slices.ContainsFunc(n.Calls, storesValues) {
@@ -131,6 +134,7 @@ func (d *deriver) findLookupTable(n *plan.Join, streams [2]*catalog.Relation) *c
 
 // warnOfWindow warns that window functions which do not wait for a watermark keep all rows of stream. It does nothing if stream is nil.
 func (d *deriver) warnOfWindow(n *plan.Window, stream *catalog.Relation) {
+	// A copy of the deriver tests whether the functions could wait for the watermark if the view had emit = 'on_window_close'.
 	final := *d
 	final.final = true
 	if stream != nil && !d.final && final.finalWindow(n) != nil {

@@ -33,6 +33,7 @@ func (c *watermarkTracker) hasWaitsOf(old *watermarkTracker) bool {
 	for sample := range points {
 		points[sample] = old.currentPoint()
 		for i, s := range old.streams {
+			// Each sample is one stride later than the one before. One input is set back by many strides, except in the samples that select no input.
 			strides := 2*samples + sample
 			if i == sample%(len(old.streams)+1) {
 				strides -= samples

@@ -71,7 +71,7 @@ type watermarkTracker struct {
 	running             Running
 
 	// legacyDueChecks and joinLags are only for the views of earlier releases (legacyfinal.go). Each check reports whether an operator
-	// has work at a time of the log, without any more rows.
+	// would have work in a tick without rows whose commit time is now.
 	legacyDueChecks []func(now int64) bool
 	joinLags        []joinLag
 }
@@ -184,6 +184,7 @@ func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delt
 	}
 	c.now = m.Now.UnixMicro()
 	for _, a := range appends {
+		// The rows before a late append are stepped first, so that the operators meet its rows under the watermark that makes them late.
 		hasLate := c.observeAppend(a) > 0
 		if hasLate && c.hasWatermarkMoved() {
 			out, err := c.stepGraph(inputs, step)
@@ -200,10 +201,13 @@ func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delt
 		for _, s := range c.streams {
 			s.markObserved(a)
 		}
+		// The event times advance at the end of each atomic write. In a cluster (Replicated), only a write that concerns these streams counts.
 		if !a.More && !c.filling && (!m.Replicated || c.hasPendingProgress()) {
 			c.commit(a.Time.UnixMicro())
 		}
 	}
+	// At the end of the tick, the streams advance to its time, and a backfill ends. That waits if more of a large append follows (Partial), or
+	// if the view's definition is not yet in the log (Ahead). In a cluster, time alone passes only in a tick that all members end together.
 	isCompleteTick := !m.Partial && !m.Ahead
 	mayAdvanceTime := !m.isLocalTick() || c.filling || c.hasPendingProgress()
 	if isCompleteTick && mayAdvanceTime {
@@ -222,6 +226,7 @@ func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delt
 	if err != nil {
 		return out, err
 	}
+	// A last, empty run tells the views that read this one the watermarks at the end of the tick.
 	c.noteRun(0, func(w op.Watermark) int64 { return w.New })
 	return c.output.finish(out)
 }
@@ -239,6 +244,7 @@ func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delt
 	for _, s := range c.streams {
 		s.recent = append(s.recent[:0], s.overall)
 		s.updateRules(m.Catalog, now, c.filling)
+		// A failed event holds the watermark back only while the view waits for a corrected query.
 		if !m.AwaitsCorrection {
 			s.earliestFailure = op.Never
 		}
@@ -269,6 +275,7 @@ func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 		if a.Txn != 0 && !c.filling && !s.rules.isLegacy() {
 			s.noteTxn(a)
 		}
+		// An append of an input view has the watermarks that this view has reported for its rows.
 		if watermark, ok := a.watermarks[s.column]; ok {
 			s.announced = max(s.announced, watermark)
 			if !c.filling {
@@ -278,6 +285,7 @@ func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 		if min(a.End, s.rows.Len()) <= s.rowsObserved {
 			continue
 		}
+		// Time passes up to this append, so that its rows are compared with the watermark at its commit.
 		for _, each := range c.streams {
 			if !s.isView { // The rows of an input view have no commit time of their own.
 				each.advance(a.Time.UnixMicro())
@@ -339,6 +347,7 @@ func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, st
 	if err != nil || len(c.exported) == 0 {
 		return out, err
 	}
+	// The views that read this one are told how many rows this step has emitted under the old watermarks, including those passed on in pieces.
 	rows, err := op.CountAppended(out)
 	if err != nil {
 		out.Release()

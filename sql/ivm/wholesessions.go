@@ -26,6 +26,7 @@ type sessionGroups struct {
 func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 	groups = slices.Clone(groups)
 	var ends []int
+	// The loop descends to the node that forms the sessions, and rewrites the groups in terms of each node's input.
 	for ; d.watermarkSemantics && !plan.HasSubquery(n); n = n.Inputs()[0] {
 		switch n := n.(type) {
 		case *plan.Filter, *plan.Sort:
@@ -36,6 +37,7 @@ func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 		case *plan.Window:
 			width := len(n.Input.Columns())
 			if d.closesSessions(n) {
+				// The session's start is the column that follows the input's columns.
 				start := slices.IndexFunc(groups, func(e expr.Expr) bool { return columnOf(e) == width })
 				if start < 0 || slices.ContainsFunc(sessionsOf(n).PartitionBy, func(key expr.Expr) bool { return !containsExpr(groups, key) }) {
 					return nil
@@ -45,6 +47,8 @@ func (d *deriver) findSessions(n plan.Node, groups []expr.Expr) *sessionGroups {
 			if !d.propertiesOf(n).bySession {
 				return nil
 			}
+			// This node has window functions over whole sessions. A group that reads one of their results does not exist below the node, and
+			// becomes NULL. If it reads only the session's last time, it is recorded in ends.
 			for i, e := range groups {
 				if read := columnsOf(nil, e); computesSessionEnd(n) && len(read) == 1 && read[width] {
 					ends = append(ends, i)
