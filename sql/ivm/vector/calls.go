@@ -38,6 +38,7 @@ func (p *Program) bind(e *expr.Call) (*boundCall, error) {
 		c.nodes, c.types = append(c.nodes, n), append(c.types, a.Type())
 	}
 	c.eval = e.Func.Bind(c.types, e.Typ)
+	// This flag affects only the hash of the plan, and not the evaluation (see Program.Fast).
 	p.fast = false
 	return c, nil
 }
@@ -108,6 +109,7 @@ func remembering(f rowFunc, e expr.Expr, col int, t row.Type) rowFunc {
 	case volatile:
 	case t.OID == row.Timestamp || t.OID == row.TimestampTZ || t.OID == row.Date:
 		return rememberingLast(f, col, t, resolution(e, t))
+	// A result of the form values, such as an array, is not cached, because rememberingTexts measures a result only by the length of its text.
 	case formOf(t) == texts && formOf(e.Type()) != values && matches:
 		return rememberingTexts(f, col, t)
 	}
@@ -142,6 +144,7 @@ func resolution(e expr.Expr, t row.Type) int64 {
 		return 1
 	}
 	switch c.Func.Name {
+	// to_char(column, 'template') is constant within a second, unless the template prints fractions of a second.
 	case "to_char":
 		_, plain := c.Args[0].(*expr.Column)
 		if template, fixed := constantText(c.Args[1]); plain && fixed && !fractions.MatchString(template) {
@@ -168,6 +171,7 @@ func rememberingLast(f rowFunc, col int, t row.Type, span int64) rowFunc {
 	return func(b *batch, i int) (row.Value, error) {
 		v := b.column(col, t)
 		x := v.ints[i]
+		// The cache is bypassed for NULL, and for times such as the infinities, where the bounds of the interval could overflow.
 		if v.isNull(i) || x < math.MinInt64+span || x > math.MaxInt64-span {
 			return f(b, i)
 		}
@@ -176,6 +180,7 @@ func rememberingLast(f rowFunc, col int, t row.Type, span int64) rowFunc {
 			if err != nil {
 				return result, err
 			}
+			// This rounds x down to a multiple of span, even if x is negative.
 			from = x - (x%span+span)%span
 			to, last = from+span, result
 		}

@@ -33,6 +33,7 @@ func (p *Program) compile(e expr.Expr) (node, error) {
 	case *expr.Not:
 		return p.compileNot(e)
 	case *expr.IsNull:
+		// IS NULL of a composite value may have to test its fields, so it is computed row by row.
 		if e.Arg.Type().OID != row.Record {
 			return p.compileIsNull(e)
 		}
@@ -41,6 +42,7 @@ func (p *Program) compile(e expr.Expr) (node, error) {
 	case *expr.Coalesce:
 		return p.compileCoalesce(e)
 	case *expr.NullIf:
+		// The loop handles NULLIF(x, integer constant) with the built-in equality. Eq.Routine is set if a user has defined the equality.
 		c, ok := e.Right.(*expr.Const)
 		isIntConstant := ok && !c.Value.IsNull() && formOf(c.Typ) == ints
 		if isIntConstant && e.Eq.Routine == nil && comparable(e.Left.Type(), c.Typ) {
@@ -146,6 +148,7 @@ func (p *Program) compileRows(e expr.Expr) (node, error) {
 	if err != nil {
 		return nil, err
 	}
+	// This flag affects only the hash of the plan, and not the evaluation (see Program.Fast).
 	p.fast = false
 	used := map[int]bool{}
 	Columns(e, used)
@@ -156,6 +159,7 @@ func (p *Program) compileRows(e expr.Expr) (node, error) {
 	slices.Sort(cols)
 	types, f := p.types, formOf(e.Type())
 	compute := func(b *batch, i int) (row.Value, error) { return eval(b.ctx, b.rowAt(types, cols, i)) }
+	// An expression of a single column may get a cache of its results, keyed by the value of that column.
 	if len(cols) == 1 {
 		compute = remembering(compute, e, cols[0], types[cols[0]])
 	}
@@ -191,6 +195,7 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 	}
 	return func(b *batch, active []bool) (*vec, error) {
 		out := newVec(bools, b.n)
+		// open marks the rows whose result is still undecided.
 		open := make([]bool, b.n)
 		for i := range open {
 			open[i] = active == nil || active[i]
@@ -210,6 +215,7 @@ func (p *Program) compileLogic(args []expr.Expr, decisive bool) (node, error) {
 				}
 				continue
 			}
+			// A NULL argument makes the result NULL but leaves the row open, because a later argument may still decide it.
 			for i := range open {
 				switch {
 				case !open[i]:
@@ -394,6 +400,7 @@ func (p *Program) compileCoalesce(e *expr.Coalesce) (node, error) {
 	}
 	return func(b *batch, active []bool) (*vec, error) {
 		v, err := nodes[0](b, active)
+		// If the first argument has no NULL and already has the result's type, it is the result.
 		if err != nil || v.null == nil && e.Args[0].Type() == e.Typ {
 			return v, err
 		}

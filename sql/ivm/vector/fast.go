@@ -15,6 +15,8 @@ import (
 func (p *Program) compileFast(e expr.Expr) (node, error) {
 	switch e := e.(type) {
 	case *expr.Call:
+		// The map borrowing lists text functions whose arguments need no copy. All other loops for calls need a strict function of two
+		// arguments.
 		if borrowing[e.Func.Name] && e.Func.Strict {
 			return p.compileBorrowing(e)
 		}
@@ -209,6 +211,8 @@ func width(t row.OID) uint {
 
 // intOperators return the result in 64 bits, and false on overflow or division by zero.
 var intOperators = map[string]func(x, y int64) (int64, bool){
+	// A sum has overflowed if its sign differs from the signs of both operands. A difference has overflowed if the operands have different
+	// signs, and its own sign differs from that of x.
 	"+": func(x, y int64) (int64, bool) { s := x + y; return s, (x^s)&(y^s) >= 0 },
 	"-": func(x, y int64) (int64, bool) { d := x - y; return d, (x^y)&(x^d) >= 0 },
 	"*": func(x, y int64) (int64, bool) {
@@ -258,6 +262,7 @@ var floatOperators = map[string]func(x, y float64) (z float64, inf, zero bool){
 	"-": func(x, y float64) (float64, bool, bool) { return x - y, isInf(x, y), true },
 	"*": func(x, y float64) (float64, bool, bool) { return x * y, isInf(x, y), x == 0 || y == 0 },
 	"/": func(x, y float64) (float64, bool, bool) {
+		// Division by zero returns a zero that is not legitimate, so the loop reports the row as failed.
 		if y == 0 && !math.IsNaN(x) {
 			return 0, false, false
 		}
@@ -299,6 +304,7 @@ func (p *Program) unary(e, arg expr.Expr, f form, run func(out, a *vec, skip fun
 			return nil, err
 		}
 		out := newVec(f, b.n)
+		// The empty vector has no NULLs, so this copies the NULLs of x.
 		out.null = bothNulls(x, &vec{}, b.n)
 		skip := func(i int) bool { return active != nil && !active[i] || out.null != nil && out.null[i] }
 		if i := run(out, x, skip, b.n); i >= 0 {
@@ -317,6 +323,7 @@ func (p *Program) compileCast(e *expr.Cast) (node, error) {
 		return p.unary(e, e.Arg, ints, func(out, a *vec, skip func(int) bool, n int) int {
 			for i := range n {
 				z := a.ints[i&a.mask]
+				// A value fits the target type if shifting it left by the unused bits, and back again, leaves it unchanged.
 				if z<<(64-to)>>(64-to) != z && !skip(i) {
 					return i
 				}
@@ -397,6 +404,7 @@ func (p *Program) compileTruncation(e *expr.Call) (node, error) {
 		step = truncations[c.Value.Str()]
 	case "time_bucket":
 		months, days, micros := c.Value.Interval()
+		// A month has no fixed length, and the upper limits keep the sum from overflowing. For such intervals step stays 0, and there is no loop.
 		if months == 0 && days >= 0 && days < 1e6 && micros >= 0 && micros < 1e6*microsPerDay {
 			step = int64(days)*microsPerDay + micros
 		}
@@ -448,6 +456,7 @@ func (p *Program) compileIn(e *expr.AnyAll) (node, error) {
 		if !ok || c.Value.IsNull() || !comparable(e.Left.Type(), c.Typ) {
 			return nil, nil
 		}
+		// Both sets are filled, but the loop reads only the one that matches the representation f.
 		numbers[c.Value.Int()], strings[c.Value.Str()] = true, true
 	}
 	return p.unary(e, e.Left, bools, func(out, a *vec, _ func(int) bool, n int) int {

@@ -54,6 +54,7 @@ func (v *vec) numeric(i int) row.Value {
 // numericsFromArrow reads a column of numerics, which Arrow holds as decimals or as text.
 func numericsFromArrow(a arrow.Array, n int, t row.Type) *vec {
 	v := newVec(numerics, n)
+	// texts is nil for a column of Arrow decimals. row.FromArrow converts those, as well as NULLs and any text that fails to parse here.
 	texts, _ := a.(*array.String)
 	for i := range n {
 		if texts != nil && !a.IsNull(i) {
@@ -166,6 +167,7 @@ func (p *Program) compileDecimal(e *expr.Call, step decimalStep) (node, error) {
 
 // compileIntegerToNumeric compiles the cast of an integer to a numeric without a declared precision, which cannot fail.
 func (p *Program) compileIntegerToNumeric(e *expr.Cast) (node, error) {
+	// This flag affects only the hash of the plan, and must keep its value so that existing checkpoints match (see Program.Fast).
 	p.fast = false
 	return p.unary(e, e.Arg, numerics, func(out, a *vec, _ func(int) bool, n int) int {
 		for i := range n {

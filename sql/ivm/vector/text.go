@@ -14,6 +14,7 @@ import (
 // Each of these sets p.fast to false, although it is fast. That flag is part of the hash of stored plans, and must keep the value that it had
 // in earlier releases (see Program.Fast).
 func (p *Program) compileText(e *expr.Call) (node, error) {
+	// The overloads for other types, such as length(bpchar) and length(bytea), count differently.
 	if e.Func.Args[0] != row.Text || formOf(e.Args[0].Type()) != texts {
 		return nil, nil
 	}
@@ -111,6 +112,7 @@ func (p *Program) compileReplace(e *expr.Call, from, to string) (node, error) {
 			if at < 0 {
 				continue
 			}
+			// A new buffer holds at least this result. It is no larger than the remaining rows would need if they were as long as this one.
 			if chunk.Cap()-chunk.Len() < len(s) {
 				size := max(len(s), min(replacedChunk, len(s)*(b.n-i)))
 				if err := b.meter.Take(size); err != nil {

@@ -203,6 +203,7 @@ func (v *vec) bytes(n int) (size int) {
 		size += sizeOf(x)
 	}
 	for _, d := range v.decimals {
+		// The scale is added because the text of a numeric has one byte for each digit after the decimal point.
 		size += numericBytes + int(d.scale)
 	}
 	if v.mask == 0 {
@@ -221,6 +222,7 @@ func (p *Program) Eval(rec arrow.Record) (arrow.Record, error) {
 		}
 	}()
 	for i, n := range p.nodes {
+		// An expression that is a plain column shares the input's array, and is not evaluated.
 		if c := p.columns[i]; c >= 0 {
 			rec.Column(c).Retain()
 			cols = append(cols, rec.Column(c))
@@ -305,6 +307,7 @@ func toArrow(v *vec, n int, t row.Type) arrow.Array {
 // returns nil for other types, for a constant and for a vector with NULLs.
 func (v *vec) buffers(t row.Type) []*memory.Buffer {
 	switch {
+	// This case is empty, so the function returns nil. In the other cases the first buffer, Arrow's validity bitmap, is nil.
 	case v.mask == 0 || slices.Contains(v.null, true):
 	case v.form == ints && (t.OID == row.Int8 || t.OID == row.Timestamp || t.OID == row.TimestampTZ):
 		return []*memory.Buffer{nil, memory.NewBufferBytes(arrow.Int64Traits.CastToBytes(v.ints))}
