@@ -53,6 +53,7 @@ func (s *Store) Expirable(id delta.RelationID, until, now int64) (_ int64, due b
 		return until, false
 	}
 	held := s.expiryHold(id)
+	// The callback sees each range of live rows that has arrived by now. If a range has an unread append, the cutoff moves before that range.
 	r.eachExpired(now, func(_ *deadRows, _ int64, a arrival) {
 		if held.Less(a.Through) {
 			until = min(until, a.First-1)
@@ -76,6 +77,7 @@ func (list arrivals) add(a arrival) arrivals {
 	for _, each := range list {
 		newest = max(newest, each.Last)
 	}
+	// The list is compacted in place. The interval within which two neighbors may merge grows with their age, measured from the newest time.
 	joined := list[:1]
 	for _, next := range list[1:] {
 		if last := &joined[len(joined)-1]; last.sharesCell(next, cellExponent((newest-max(last.Last, next.Last))/arrivalCells)) {
@@ -108,6 +110,7 @@ func (t *tail) recordArrivals(c *RelationChange, first int64, through delta.Posi
 		note(c.Rows, c.Rows.NumRows(), only, only)
 		return
 	}
+	// Consecutive appends in the same cell become one range. begin is the index of the range's first append, and start is its first row.
 	begin, start := 0, int64(0)
 	for i, a := range c.Appends {
 		if i+1 < len(c.Appends) && c.Appends[i+1].Time>>finestCell == a.Time>>finestCell {

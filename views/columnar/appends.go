@@ -151,6 +151,7 @@ const appendsHeader = "MDBA\x01\x00\x00\x00"
 
 // writeAppends writes the file that says which append brought each row of a flush's new segment.
 func (s *Store) writeAppends(j *flushJob) error {
+	// First starts above every real Position, so that the loop can lower it to the minimum.
 	g, file := j.segment, &appendsFile{First: delta.Position{Epoch: math.MaxUint32}}
 	b, last := []byte(appendsHeader), uint64(0)
 	for i := range j.sources {
@@ -159,6 +160,7 @@ func (s *Store) writeAppends(j *flushJob) error {
 		if err != nil {
 			return err
 		}
+		// The new segment omits the dead rows, so liveRuns cuts them out of the runs.
 		for _, r := range liveRuns(runs, c.dead) {
 			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(r.at.Epoch)), int64(r.at.Sequence-last))
 			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows))
@@ -192,6 +194,7 @@ func (s *Store) runsOf(c *flushInput) ([]run, error) {
 // readAppends returns the ranges of a segment's rows that each came with one append, in the order of its rows. Errors: Corrupt with the
 // path, Unavailable while the process is out of file descriptors.
 func (s *Store) readAppends(g *segment) ([]run, error) {
+	// A segment from an earlier release has no such file. All its rows form one run with the zero Position.
 	if g.appends == nil {
 		return []run{{rows: uint32(g.rows)}}, nil
 	}

@@ -107,6 +107,7 @@ func (s *Store) applyTick(pos delta.Position, last bool, changes []RelationChang
 		s.endTick()
 		s.publish()
 	} else {
+		// The count makes the next flush call the function that DeriveFrom has set, before it saves a partly applied tick.
 		a.sourceChanges++
 	}
 	return s.isMemoryFull(), nil
@@ -154,6 +155,7 @@ func (s *Store) requestFlushIfDue() {
 // flush, and makes the next call of publish give readers a new copy of the relation. The caller holds Store.apply.
 func (s *Store) noteChange(r *relation) {
 	a, memory := &s.apply, int64(0)
+	// A relation that has been dropped counts as using no memory.
 	if a.relations[r.id] == r {
 		memory = r.memory()
 	}
@@ -161,6 +163,7 @@ func (s *Store) noteChange(r *relation) {
 	a.memory += memory - r.accountedMemory
 	r.accountedMemory = memory
 	delete(a.due, r.id)
+	// A relation with frozen tails is being flushed, or has had a flush fail, so it does not request another flush.
 	if len(r.frozen) == 0 && memory >= int64(s.opts.RelationTail) {
 		a.due[r.id] = true
 	}
@@ -178,6 +181,7 @@ func (s *Store) newTails(pos delta.Position, changes []RelationChange) (newTails
 	tails := newTails{}
 	for i := range changes {
 		c := &changes[i]
+		// No tail is needed if the change has no rows, if one is already prepared, or if the relation already has this tick on disk.
 		if c.Rows == nil || tails[c.Relation] != nil || pos.Compare(s.savedPosition(c.Relation)) <= 0 {
 			continue
 		}
@@ -219,6 +223,7 @@ func (n newTails) release() {
 
 // savedPosition returns the Position that a relation has on disk. Ticks up to that Position are skipped for the relation.
 func (s *Store) savedPosition(id delta.RelationID) delta.Position {
+	// saved is the relation's entry in the manifest. Its Schemas are nil if the manifest does not list the relation.
 	if r, ok := s.apply.relations[id]; ok && r.saved.Schemas != nil {
 		return r.saved.Position
 	}
@@ -302,6 +307,7 @@ func (s *Store) applyChange(pos delta.Position, c *RelationChange, tails newTail
 	for _, key := range c.Deletes {
 		r.markDead(hashKey(s.apply.seed, key))
 	}
+	// markDead searches only the tails, and queues the keys that it does not find there. This call looks those keys up in the segments.
 	s.markDeadInSegments(r)
 	if c.Rows == nil {
 		return nil
@@ -316,6 +322,8 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 			return err
 		}
 	}
+	// A relation without keys counts the rows of the current tick, so that a replay can skip those that were flushed before a crash. earlier
+	// is that count before this change. The set unfinished makes endTick reset the count.
 	earlier := r.partialTick.rows
 	if !r.keyed {
 		rest := *c
@@ -345,6 +353,7 @@ func (s *Store) addRows(pos delta.Position, r *relation, c *RelationChange, tail
 		r.addKey(h)
 	}
 	s.markDeadInSegments(r)
+	// through is the Position of the last append that brought some of these rows.
 	through := pos
 	if !r.keyed {
 		r.live += c.Rows.NumRows()
@@ -378,6 +387,7 @@ func (s *Store) widen(r *relation, schema *arrow.Schema, tails newTails) error {
 func (s *Store) drop(r *relation) {
 	delete(s.apply.relations, r.id)
 	s.noteChange(r)
+	// The files in garbage are released by the next flush, once the manifest no longer names them.
 	for _, g := range r.segments {
 		s.apply.garbage = append(s.apply.garbage, &g.refCount)
 	}

@@ -89,11 +89,13 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 	if err := s.applyChanges(g.to, changes); err != nil {
 		return err
 	}
+	// The count makes the next flush call the function that DeriveFrom has set, before it saves a partly applied tick.
 	s.apply.sourceChanges++
 	r := s.apply.relations[changes[0].Relation]
 	if isLast {
 		g.finishRelation(r)
 	}
+	// Any queued Edits are decoded now, so that no later reader or tick has to wait for that work.
 	return s.drainBacklog(r)
 }
 
@@ -102,6 +104,8 @@ func (g *Background) apply(isLast bool, changes ...RelationChange) error {
 func (g *Background) Save() error {
 	s := g.store
 	s.apply.Lock()
+	// A flush saves the relations at the Position g.from (see positionOf). The tick is now complete, so the count of its rows that a replay
+	// would have to skip (partialTick) is reset.
 	g.from = g.to
 	for r := range g.placeholders {
 		r.partialTick, r.dirty = partialTick{}, true
@@ -120,6 +124,7 @@ func (g *Background) End(failure error) {
 		if failure == nil {
 			g.finishRelation(r)
 		} else {
+			// The Background stays in r.background, so later snapshots get a placeholder too.
 			placeholder.failure = failure
 			close(placeholder.pending.ended)
 		}
@@ -134,6 +139,7 @@ func (g *Background) finishRelation(r *relation) {
 	placeholder.pending.resolved.Store(r.attachPending(s.snapshotRelation(r)))
 	close(placeholder.pending.ended)
 	placeholder.release()
+	// The Backgrounds of a relation run in order, so this one is the first in the list.
 	r.background = slices.Delete(r.background, 0, 1)
 	r.partialTick, r.dirty = partialTick{}, true
 	s.noteChange(r)

@@ -87,6 +87,7 @@ func (s *Store) addToBacklog(r *relation, c *RelationChange) error {
 func (r *relation) attachPending(w *Relation) *Relation {
 	if b := &r.backlog; len(b.edits) > 0 {
 		w.pending = &pendingChanges{source: r, edits: len(b.edits)}
+		// Copies that no snapshot holds any more are dropped from the list, because nobody can read them.
 		b.unresolved = append(slices.DeleteFunc(b.unresolved, func(old *Relation) bool { return old.refs.Load() == 0 }), w)
 	}
 	return w
@@ -161,6 +162,7 @@ func (r *Relation) resolve() *Relation {
 	}
 	if r.pending.ended != nil {
 		<-r.pending.ended
+		// resolved is nil if the Background has failed, and r then carries the error. Otherwise resolved may itself lack undecoded edits.
 		return cmp.Or(r.pending.resolved.Load().resolve(), r)
 	}
 	if r.pending.resolved.Load() == nil {

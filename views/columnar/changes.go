@@ -42,6 +42,7 @@ func (r *Relation) VisitLive(ctx context.Context, after, through delta.Position,
 	if !after.Less(through) {
 		return nil
 	}
+	// The lower bound of visit is inclusive, and the bound after is not.
 	after.Sequence++
 	return r.visit(ctx, after, through, 0, fn)
 }
@@ -160,6 +161,7 @@ func (r *Relation) visit(ctx context.Context, from, through delta.Position, skip
 func newCursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	p := newPadder(&r.store.opts, r.Schema)
 	for _, g := range r.Segments {
+		// A segment from an earlier release has no list of runs. All its rows count as having the zero Position.
 		file := cmp.Or(g.segment.appends, &appendsFile{})
 		if !file.Last.Less(from) && !through.Less(file.First) {
 			list = append(list, &cursor{lowest: file.First, segment: g.segment, dead: g.Deleted, padder: p})
@@ -167,6 +169,7 @@ func newCursors(r *Relation, from, through delta.Position) (list []*cursor) {
 	}
 	for i := range r.tailRows {
 		t := &r.tailRows[i]
+		// A tail's runs are in the order of their Positions, so two binary searches find those in [from, through].
 		runs := t.runs[sort.Search(len(t.runs), func(i int) bool { return !t.runs[i].at.Less(from) }):]
 		if runs = runs[:sort.Search(len(runs), func(i int) bool { return through.Less(runs[i].at) })]; len(runs) > 0 {
 			list = append(list, &cursor{lowest: runs[0].at, runs: runs, tail: t, dead: t.dead, padder: p})

@@ -11,6 +11,7 @@ import (
 func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path string) bool) error {
 	s := &Store{fs: fs, dir: fs.PathJoin(dir, "segments")}
 	m, err := readManifest(s.fs, dir)
+	// A directory without a manifest gives neither a manifest nor an error, and has nothing to check.
 	if m == nil {
 		return err
 	}

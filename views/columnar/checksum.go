@@ -83,6 +83,7 @@ func (s *checksumWriter) drain() error {
 func (s *checksumWriter) finish() (fileSum, error) {
 	err := s.drain()
 	if err == nil {
+		// WriteOut sends the bytes to the disk in pieces, so that the syncs of other files need not wait behind the whole file.
 		err = vfs.WriteOut(s.f, 0, s.size)
 	}
 	if err == nil {

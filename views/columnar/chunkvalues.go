@@ -61,6 +61,7 @@ func (l *valueList) add(value []byte) {
 
 func (l *valueList) addAll(more valueList) {
 	if l.width == 0 {
+		// The offsets of more may begin in the middle of its data. They are shifted so that its first value begins at the end of l.data.
 		shift := int32(len(l.data)) - more.offsets[0]
 		for _, end := range more.offsets[1:] {
 			l.offsets = append(l.offsets, end+shift)
@@ -116,6 +117,7 @@ func (l *valueList) borrow(a arrow.Array, from, to int) valueList {
 		l.data = appendInt32s(l.data, a.Int16Values()[from:to])
 	case *array.Decimal128:
 		for _, v := range a.Values()[from:to] {
+			// The width follows from the column's precision. narrowDecimal stores a NaN as the smallest integer of that width.
 			switch l.width {
 			case 4:
 				l.data = binary.LittleEndian.AppendUint32(l.data, uint32(narrowDecimal[int32](v, math.MinInt32)))

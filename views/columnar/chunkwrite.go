@@ -84,6 +84,7 @@ func (c *columnWriter) encodeWaiting() error {
 		return err
 	}
 	e.recordBounds()
+	// The pooled encoder must not keep the column and its values in memory.
 	c.waiting, e.columnWriter, e.least, e.most = nil, nil, parquet.Value{}, parquet.Value{}
 	chunkEncoders.put(e)
 	return nil
@@ -107,6 +108,8 @@ func (e *chunkEncoder) recordBounds() {
 
 func (e *chunkEncoder) begin(c *columnWriter) {
 	e.columnWriter, e.typ, e.encoding = c, c.leaf.Node.Type(), c.leaf.Node.Encoding()
+	// The metadata lists every encoding in the chunk: RLE for the levels, PLAIN for a dictionary page, and the encoding of the values. The
+	// distribution clustered means integers that are close to their predecessors, and a width of 0 means values of variable length.
 	width, encodings := widthOf(e.typ), []format.Encoding{format.RLE}
 	switch {
 	case e.hasDictionary():
@@ -176,6 +179,7 @@ func (e *chunkEncoder) addLists(list *array.List, from, to int) {
 // addScalars adds the rows [from, to) of an array. Each pass of its loop takes consecutive values that are not null, and the null after them.
 func (e *chunkEncoder) addScalars(a arrow.Array, from, to int, mayBeNull bool) {
 	level := byte(e.leaf.MaxDefinitionLevel)
+	// Without NULLs, end stays at to, and the loop makes a single pass. A NULL has the definition level just below that of a value.
 	for end := to; from < to; from = end + 1 {
 		if mayBeNull {
 			for end = from; end < to && a.IsValid(end); end++ {
@@ -248,6 +252,7 @@ func (e *chunkEncoder) endPage() (err error) {
 // sample.
 func (e *chunkEncoder) worthCompressing() bool {
 	const packedSample, plainSample, shortValue = 8 << 10, 64 << 10, 512
+	// The page is compressed if a sample from its middle shrinks to fewer than most bytes.
 	sample, most := plainSample, plainSample*15/16
 	if e.hasDictionary() || e.distribution == clustered {
 		// Zstandard is slowest on bit-packed numbers without a pattern, where it finds many short matches that save little.
@@ -269,6 +274,7 @@ func (e *chunkEncoder) endDictionary() error {
 	switch {
 	case !e.hasDictionary():
 		return nil
+	// In this case the method add has already put the values into the sketch.
 	case !e.sketchesDictionary():
 	case values.width == 0:
 		e.sketch.addStrings(values.offsets, values.data)
@@ -295,6 +301,7 @@ func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err err
 		e.widenBounds(least)
 		e.widenBounds(most)
 	}
+	// The bounds may point into the buffer of the values, which the next page reuses.
 	e.least, e.most = e.least.Clone(), e.most.Clone()
 	// The buffer gets its size in advance. The encoders append value by value, and would otherwise copy it many times as it grows.
 	e.encoded = slices.Grow(e.encoded[:0], len(l.data)+arrow.Int32SizeBytes*len(l.offsets))

@@ -6,8 +6,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// zstdEncoders keeps Zstandard encoders for reuse. Their window is only as large as one Parquet page. With the library's default window an
-// encoder takes 16 MiB, which a server with little memory would allocate again after every few garbage collections.
+// zstdEncoders keeps Zstandard encoders for reuse. Their window is only as large as one Parquet page. The library's default window at
+// SpeedFastest is 4 MiB, and needs a history buffer of 8 MiB, which a server with little memory would allocate again after every few garbage
+// collections.
 var zstdEncoders = objectPool[zstd.Encoder]{create: func() *zstd.Encoder {
 	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(pageBytes), zstd.WithEncoderConcurrency(1),
 		zstd.WithZeroFrames(true), zstd.WithEncoderCRC(false))

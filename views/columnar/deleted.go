@@ -110,6 +110,7 @@ func readDeleted(fs vfs.FS, path string, sum fileSum, r *relation) error {
 		if g == nil || !v.dead.IsEmpty() && int64(v.dead.Maximum()) >= g.rows {
 			return damageError(path, fmt.Errorf("segment %d does not fit", v.segment))
 		}
+		// Snapshots get clones of the bitmap, which then share its memory until it changes.
 		v.dead.SetCopyOnWrite(true)
 		g.dead.rows = v.dead
 		r.live -= g.dead.count()

@@ -103,6 +103,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 		if _, err := r.checkSchema(e.Rows.Schema()); err != nil {
 			return false, err
 		}
+		// No tail has been prepared for the new schema, so the argument is nil, and widen creates one.
 		if err := s.widen(r, e.Rows.Schema(), nil); err != nil {
 			return false, err
 		}
@@ -114,6 +115,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 		r.derived.Next = e.First
 	}
 	rows := e.Rows
+	// The relation already has the rows whose numbers are below Next, so they are skipped.
 	if known := min(r.derived.Next-e.First, rows.NumRows()); known > 0 {
 		rows = rows.NewSlice(known, rows.NumRows())
 	}
@@ -125,6 +127,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 			return false, err
 		}
 	}
+	// The tail records which append brought the rows, for readers of changes, and when they arrived, for expiry.
 	r.tail.recordAppends(e.At, &RelationChange{Rows: rows}, r.derived.Next)
 	r.tail.arrivals = r.tail.arrivals.add(arrival{r.tail.rows() + rows.NumRows(), e.Time, e.Time, e.At, newestOf(rows)})
 	r.live += rows.NumRows()
@@ -176,6 +179,7 @@ func (r *relation) firstOrdinal() int64 { return r.derived.Next - r.live }
 func (r *relation) eachArrival(f func(dead *deadRows, from int64, a arrival) bool) {
 	visit := func(list arrivals, dead *deadRows) bool {
 		for _, a := range list {
+			// Rows die only from the front, so the number of dead rows is also the number of the first live row.
 			if from := dead.count(); from < a.End && !f(dead, from, a) {
 				return false
 			}
@@ -196,6 +200,7 @@ func (r *relation) eachArrival(f func(dead *deadRows, from int64, a arrival) boo
 
 func (r *relation) trim(before int64) {
 	r.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
+		// n is the number of this arrival's live rows that are below before. firstOrdinal rises as the rows expire.
 		n := min(before-r.firstOrdinal(), a.End-from)
 		if n > 0 {
 			a.End = from + n
@@ -221,6 +226,7 @@ func (s *Store) ExpiredBefore(id delta.RelationID, until, now int64) int64 {
 		if a.Last > until {
 			return false
 		}
+		// This adds the arrival's live rows. They begin at the first live row or at the end of the previous arrival, whichever is later.
 		before += a.End - max(from, counted[dead])
 		counted[dead] = a.End
 		return true

@@ -50,6 +50,7 @@ func (d *directory) with(changed iter.Seq[delta.RelationID], current func(delta.
 	next := *d
 	for id := range changed {
 		i := id % directoryPages
+		// A page that is still shared with d is copied before its first change.
 		if next[i] == d[i] {
 			next[i] = d[i].clone()
 		}
@@ -62,6 +63,7 @@ func (d *directory) with(changed iter.Seq[delta.RelationID], current func(delta.
 			relations[id] = r
 		}
 	}
+	// The new directory needs its own reference to each page that it still shares with d.
 	for i, p := range next {
 		if p != nil && p == d[i] {
 			p.retain()

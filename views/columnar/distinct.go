@@ -83,6 +83,7 @@ func addRuns[T uint32 | uint64](s *sketch, data []byte, width int) {
 }
 
 func (s *sketch) addHash(hash uint64) {
+	// The top bits of the hash select a register, which keeps the greatest position of the first 1 among the remaining bits.
 	if register, rank := &s[hash>>(64-sketchBits)], byte(bits.LeadingZeros64(hash<<sketchBits|1)+1); rank > *register {
 		*register = rank
 	}

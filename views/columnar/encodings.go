@@ -30,6 +30,8 @@ const dictionaryEntryBits = 20
 // distributionOf classifies the values of one column in records, which are the first rows of a new file, to choose the column's encoding.
 func distributionOf(records []arrow.Record, column int) distribution {
 	var seen sketch
+	// packed is the size in bytes of the sample under delta encoding, and width is the size of one value in bits. Both stay 0 for a type that
+	// has no delta encoding, so such a column never counts as clustered.
 	values, packed, width := 0, 0, 0
 	for _, rec := range records {
 		a := array.NewSlice(rec.Column(column), 0, min(rec.NumRows(), sampleRows))
@@ -49,6 +51,7 @@ func distributionOf(records []arrow.Record, column int) distribution {
 	// dictionaryBits estimates the bits per value under dictionary encoding: the value's index, plus its share of the dictionary's entries.
 	dictionaryBits := 1 + math.Log2(distinct) + dictionaryEntryBits*distinct/n
 	switch {
+	// Delta encoding must take fewer bits per value than a dictionary, and must save at least a quarter of the unencoded size.
 	case values >= minClusteredValues && float64(8*packed)/n < min(dictionaryBits, float64(width)*3/4):
 		return clustered
 	// A column gives up its dictionary only if the sample has at least sampleRows/2 values. Very wide values reach the sample's byte limit

@@ -139,6 +139,7 @@ func (s *Store) markErased(id delta.RelationID, dead *deadRows, rows *roaring.Bi
 			r.dirty = true
 		}
 	}
+	// The count makes the next flush call the function that DeriveFrom has set, before it saves a partly applied tick.
 	s.apply.sourceChanges++
 	s.noteChange(r)
 }

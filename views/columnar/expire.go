@@ -85,6 +85,8 @@ func (a arrival) mergedWith(next arrival) arrival {
 // arrivalsOf returns the arrival times for the segment that a flush writes from the live rows of sources. Rows whose time is unknown get the
 // time of the rows that follow them.
 func arrivalsOf(sources []flushInput) (list arrivals) {
+	// base is the number that the input's first live row gets in the new segment, and covered is the End of the last range in list. Each End
+	// is lowered by the number of dead rows before it, and a range that has no live row is left out.
 	var base, covered int64
 	for _, c := range sources {
 		for _, a := range c.arrivals {
@@ -148,6 +150,7 @@ func (g *segmentState) lacksArrivalTimes() bool {
 
 // hasAll reports whether all rows in [from, to) are dead.
 func (d *deadRows) hasAll(from, to int64) bool {
+	// Rank counts the dead rows up to and including its argument, so the difference counts those after from.
 	return d.has(uint32(from)) && int64(d.rows.Rank(uint32(to-1))-d.rows.Rank(uint32(from))) == to-from-1
 }
 

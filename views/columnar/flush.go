@@ -43,7 +43,7 @@ func (c *flushInput) newRowNumber(row uint32) uint32 {
 	if c.dead == nil {
 		return uint32(c.base) + row
 	}
-	return uint32(c.base) + row - uint32(c.dead.Rank(row))
+	return uint32(c.base) + row - uint32(c.dead.Rank(row)) // Rank counts the dead rows before this row, which the new segment omits.
 }
 
 // flushJob is the flush of one relation: the inputs that its first step (freeze) chose, and the files written from them.
@@ -74,12 +74,12 @@ func (s *Store) flush(all bool) error {
 		return err
 	}
 	if err = s.write(jobs); err == nil {
-		err = s.flushSource()
+		err = s.flushSource() // Append-only views are copied from another store, and no crash may leave a copy ahead of that store.
 	}
 	if err == nil {
 		var tried bool
 		if tried, err = s.commit(jobs, m); err != nil && (tried || !errs.Is(err, errs.Unavailable)) {
-			// It is unknown which manifest is on disk now, so the store stops.
+			// Only a temporary failure before the rename can be retried. After the rename it is unknown which manifest is on disk.
 			err = errs.New(errs.Unavailable, "columnar: the manifest in %s: %w", s.opts.Dir, err)
 			s.apply.Lock()
 			s.apply.failed = err
@@ -125,7 +125,7 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 	}
 	least := s.flushThreshold()
 	for _, r := range a.relations {
-		r.isInManifest = true
+		r.isInManifest = true // From now on, install may copy the manifest's entry with this id to r.saved.
 		isOverBudget := r.memory() >= least
 		isAhead := s.positionOf(r).Less(s.savedPosition(r.id)) // The replay has not reached the Position that the relation has on disk.
 		isDue := all || (isOverBudget && !isAhead)
@@ -156,7 +156,7 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 		}
 	}
 	isManifestCurrent := a.durable == a.position && len(a.garbage) == 0
-	if len(jobs) == 0 && (!all || isManifestCurrent) {
+	if len(jobs) == 0 && (!all || isManifestCurrent) { // Even without jobs, a full flush replaces a manifest that is out of date.
 		return nil, nil, nil, nil
 	}
 	old, a.garbage = a.garbage, nil
@@ -180,8 +180,8 @@ func (s *Store) flushThreshold() int64 {
 	kept := int64(0)
 	for _, size := range sizes {
 		kept += size
-		if 2*kept > a.memory {
-			return min(least, size, a.memory/8)
+		if 2*kept > a.memory { // This relation and the larger ones together hold at least half of the memory.
+			return min(least, size, a.memory/8) // Any relation with an eighth of the memory is flushed too.
 		}
 	}
 	return least
@@ -216,7 +216,7 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 		r.tail = nil
 		s.noteChange(r)
 	}
-	var fresh, rows, bytes int64
+	var fresh, rows, bytes int64 // fresh counts the live rows of the frozen tails. The other two include the dead rows.
 	for _, t := range r.frozen {
 		c := flushInput{tail: t, rows: t.rows(), dead: t.dead.share(), arrivals: t.arrivals}
 		fresh, rows = fresh+c.liveRows(), rows+c.rows
@@ -228,7 +228,7 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 	toMerge := s.pickSegmentsToMerge(r, fresh, bytes/max(rows, 1), !all)
 	maps.DeleteFunc(toMerge, func(g *segmentState, _ bool) bool { return g.damage.Load() != nil })
 	if r.derived != nil {
-		r.keepOrder(toMerge)
+		r.keepOrder(toMerge) // The rows of an append-only view must stay in order.
 	}
 	var merged []flushInput
 	for _, g := range r.segments {
@@ -276,7 +276,7 @@ const largeFileBytes = 2 << 20
 func (s *Store) pickSegmentsToMerge(r *relation, fresh, width int64, busy bool) map[*segmentState]bool {
 	toMerge := map[*segmentState]bool{}
 	var small []*segmentState
-	total := fresh
+	total := fresh // total is the number of rows that the new segment has so far.
 	for _, g := range r.segments {
 		dead := g.dead.count()
 		live := g.rows - dead
@@ -286,6 +286,7 @@ func (s *Store) pickSegmentsToMerge(r *relation, fresh, width int64, busy bool) 
 		}
 		shouldCompact := dead > 0 && (hasManyDead || g.purging)
 		switch {
+		// Compaction may fill the new segment to a quarter of maxSegmentRows. A required rewrite may fill it completely, if it is chosen first.
 		case shouldCompact && total+live <= maxSegmentRows/4,
 			g.needsRewrite() && len(toMerge) == 0 && total+live <= maxSegmentRows:
 			toMerge[g] = true
@@ -294,7 +295,7 @@ func (s *Store) pickSegmentsToMerge(r *relation, fresh, width int64, busy bool) 
 			small = append(small, g)
 		}
 	}
-	if len(small) > 1 || total > 0 {
+	if len(small) > 1 || total > 0 { // Merging a single small segment with nothing else would not lower the number of files.
 		for _, g := range slices.Backward(small) {
 			live := g.rows - g.dead.count()
 			fits := total+live <= maxSegmentRows/4
@@ -384,7 +385,7 @@ func (s *Store) writeRows(f *checksumWriter, j *flushJob) (entries []keyEntry, e
 	if j.r.keyed {
 		entries = make([]keyEntry, 0, j.segment.rows)
 	}
-	p := newPadder(&s.opts, j.schema)
+	p := newPadder(&s.opts, j.schema) // The padder fills in the columns that were added after the rows were stored.
 	put := func(first int64, rec arrow.Record, dead *roaring.Bitmap) error {
 		rec, err := dropDeadRows(rec, first, dead)
 		if err != nil {
@@ -419,7 +420,7 @@ func (s *Store) writeRows(f *checksumWriter, j *flushJob) (entries []keyEntry, e
 		if err != nil {
 			return nil, err
 		}
-		for k := range c.segment.index.len() {
+		for k := range c.segment.index.len() { // index is the segment's key file. Its length is 0 in a relation without keys.
 			if e := c.segment.index.at(k); c.dead == nil || !c.dead.Contains(e.row) {
 				entries = append(entries, keyEntry{e.hash, c.newRowNumber(e.row)})
 			}
@@ -566,6 +567,7 @@ func (s *Store) installRelation(j *flushJob) (old []*refCount) {
 		if dead.rows == nil {
 			continue
 		}
+		// dead has the input's dead rows now, and c.dead has those at the freeze. A row that is only in dead was copied, so made is not nil.
 		for it := dead.rows.Iterator(); it.HasNext(); {
 			if row := it.Next(); c.dead == nil || !c.dead.Contains(row) {
 				made.dead.add(c.newRowNumber(row))

@@ -58,6 +58,7 @@ const (
 // sortedByHash returns the entries in order. Hashes are spread evenly, so a counting sort by their first bits leaves buckets of a few
 // entries, which are then sorted one by one.
 func sortedByHash(entries []keyEntry) []keyEntry {
+	// The top width bits of a hash select its bucket. next first counts each bucket's entries, and then says where its next entry goes.
 	width := bits.Len(uint(len(entries) / 4))
 	next, sorted := make([]uint32, 1<<width+1), make([]keyEntry, len(entries))
 	for i := range entries {
@@ -211,6 +212,7 @@ func (s *keySearch) guess(interpolate bool) {
 func (s *keySearch) narrow() {
 	switch c := s.entry.hash.compare(s.hash); {
 	case c == 0:
+		// An empty range ends the search.
 		s.hi, s.found = s.lo, true
 	case c < 0:
 		s.lo, s.loHash = s.mid+1, s.entry.hash.hi

@@ -25,6 +25,7 @@ func dropDeadRows(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.
 	var spans []rowSpan
 	it, end, kept := dead.Iterator(), int(rec.NumRows()), 0
 	it.AdvanceIfNeeded(uint32(first))
+	// Each pass takes the live rows up to the next dead row, and then skips that row.
 	for from := 0; from < end; {
 		to := end
 		if it.HasNext() {
@@ -53,6 +54,8 @@ func dropDeadRows(rec arrow.Record, first int64, dead *roaring.Bitmap) (_ arrow.
 // gather copies the given spans of an array, which have n rows in all, into a new array. For the common types it copies the bytes directly.
 // Random updates leave spans of only a few rows, so an Arrow slice for each span would be expensive.
 func gather(a arrow.Array, spans []rowSpan, n int) (arrow.Array, error) {
+	// In an Arrow array, buffer 0 is the validity bitmap, which is filled in last. Buffer 1 has the values. For strings and binaries it has
+	// the offsets instead, and buffer 2 has the bytes.
 	data, buffers := a.Data(), []*memory.Buffer{nil}
 	fixed, isFixed := a.DataType().(arrow.FixedWidthDataType)
 	switch id := a.DataType().ID(); {

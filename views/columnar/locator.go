@@ -70,6 +70,8 @@ func (l *locator) markDead(hashes []keyHash) (marked int) {
 	}
 	candidates, searches := make([]candidate, 0, searchGroup), make([]keySearch, 0, searchGroup)
 	var done [searchGroup]bool
+	// try queues the search for one key in one segment's key file. finish runs the queued searches, and marks the rows that they find. A key
+	// is done only if its row was still live, because older segments may have dead rows with the same key.
 	try := func(g *segmentState, key int) {
 		candidates, searches = append(candidates, candidate{g, key}), append(searches, g.index.search(hashes[key]))
 	}
@@ -86,6 +88,7 @@ func (l *locator) markDead(hashes []keyHash) (marked int) {
 	for i := 0; i < len(hashes) && len(l.slots) > 0; i++ {
 		first[i] = l.slots[l.homeSlot(hashes[i])]
 	}
+	// A slot names a candidate if its part of the hash matches, and its segment still exists.
 	for i, h := range hashes {
 		for at, slot := l.homeSlot(h), first[i]; slot != 0; slot = l.slots[at] {
 			at = l.next(at)
@@ -95,6 +98,7 @@ func (l *locator) markDead(hashes []keyHash) (marked int) {
 		}
 	}
 	finish()
+	// The remaining keys are searched in the segments that are not in the hash table, newest first.
 	for n := len(l.unindexed) - 1; n >= 0 && marked < len(hashes); n-- {
 		for i := range hashes {
 			if !done[i] {
@@ -123,6 +127,7 @@ func (l *locator) setSegments(segments []*segmentState) {
 
 // fits reports whether the hash table, with the given number of further rows, stays sparse enough for short searches.
 func (l *locator) fits(rows int64) bool {
+	// A new segment's number must fit into locatorBits bits, and the table may be at most seven eighths full.
 	return len(l.segments) <= locatorMask && 8*(l.used+rows) <= 7*int64(len(l.slots))
 }
 
@@ -139,6 +144,7 @@ func (l *locator) add(g *segmentState) {
 			continue
 		}
 		at := l.homeSlot(e.hash)
+		// A slot whose segment has been merged away is reused, and is already counted in l.used.
 		for l.segment(l.slots[at]) != nil {
 			at = l.next(at)
 		}
@@ -194,6 +200,7 @@ func (s *Store) resetLocator(r *relation) {
 		}
 	}
 	l.misses = 0
+	// A table of full size has 7/4 slots for each row. located counts the rows of the segments that are in the table and still exist.
 	allRowsFit := room >= 7*rows/4
 	canDouble := room > 2*int64(len(l.slots))
 	isMostlyStale := 2*located < l.used

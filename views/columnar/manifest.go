@@ -175,6 +175,7 @@ func readManifest(fs vfs.FS, dir string) (*manifest, error) {
 		return nil, damageError(path, err)
 	}
 	defer f.Close()
+	// The limit is one byte more than the largest valid file, with its checksum of 8 bytes, so that a longer file fails the check of its size.
 	b, err := io.ReadAll(io.LimitReader(f, manifestMax+manifestHeader+9))
 	if err != nil {
 		return nil, damageError(path, err)

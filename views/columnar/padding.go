@@ -60,6 +60,7 @@ func (p *padder) pieceRows(u unpaddedRows) (int64, error) {
 		}
 		width += arrayBytes(one)
 	}
+	// If u lacks no column, all its rows form one piece.
 	if width == 0 {
 		return math.MaxInt64, nil
 	}

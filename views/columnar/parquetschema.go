@@ -56,6 +56,7 @@ func checkStorable(schema *arrow.Schema) error {
 
 func parquetNode(f arrow.Field, plain bool) (parquet.Node, error) {
 	if list, ok := f.Type.(*arrow.ListType); ok {
+		// A list of lists is not handled here, so leafNode rejects it below.
 		if _, nested := list.Elem().(*arrow.ListType); !nested {
 			elem, err := leafNode(arrow.Field{Name: f.Name, Type: list.Elem(), Metadata: list.ElemField().Metadata}, plain)
 			if err != nil {

@@ -26,7 +26,9 @@ func liveRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 			if it.HasNext() && it.PeekNext() < end {
 				to = it.Next()
 			}
+			// The fields of a run are its Position, the index of its first row within the append, its first row and its number of rows.
 			if part := (run{r.at, r.skip, from, to - from}); part.rows > 0 {
+				// Rows that an earlier release stored without a Position have no index to keep.
 				if !r.at.IsZero() {
 					part.skip += int64(from - r.first)
 				}
@@ -48,6 +50,7 @@ func (s *Store) Purge(ctx context.Context) error {
 		// of the rows.
 		g.purging = g.dead.count() > 0 && (r.derived == nil || g.dead.count() == g.rows)
 	})
+	// A flush limits the size of its new segment, so several flushes may be needed. A damaged segment is never rewritten, so it is an error.
 	for left := true; left && err == nil; {
 		left, err = false, cmp.Or(s.Flush(), ctx.Err())
 		s.eachSegment(func(_ *relation, g *segmentState) {

@@ -35,6 +35,7 @@ func (r *Relation) statistics(g Segment) *statistics {
 	}
 	reader, err := openSegment(r.store.fs, g.Path, g.Bytes, g.Schema)
 	if err != nil {
+		// Without the footer, any decimal column may contain a NaN.
 		return &statistics{nan: decimalColumns(g.Schema)}
 	}
 	defer reader.close()
@@ -78,6 +79,7 @@ func (r *segmentReader) columnBounds() []Range {
 // RecordsMayHold reports whether records may have a row within all ranges.
 func RecordsMayHold(ranges []Range, records ...arrow.Record) bool {
 	for _, rec := range slices.Backward(records) { // queries mostly ask for the newest rows
+		// A record qualifies unless some range matches none of its values. A column that was added after the record was stored rules nothing out.
 		if !slices.ContainsFunc(ranges, func(r Range) bool { return r.Column < int(rec.NumCols()) && !r.mayMatch(rec.Column(r.Column)) }) {
 			return true
 		}

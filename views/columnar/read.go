@@ -69,6 +69,7 @@ func (r *Relation) Read(ctx context.Context, columns []int, fn func(rec arrow.Re
 			first += rec.NumRows()
 		}
 	}
+	// Open returns the newest rows, which are in no batch of Tails yet. It has already dropped the dead rows, so emit gets no bitmap.
 	rec, err := r.Open()
 	if err != nil {
 		return err
@@ -109,6 +110,7 @@ func emptyRecord(schema *arrow.Schema) arrow.Record {
 func (r *Relation) InOrder() bool {
 	ordered, last := true, delta.Position{}
 	for _, g := range r.Segments {
+		// Moved is set if the rows within a segment are out of order. A segment must also not begin before the previous one ends.
 		if file := g.segment.appends; file != nil {
 			ordered = ordered && !file.Moved && !file.First.Less(last)
 			last = file.Last
@@ -125,6 +127,7 @@ func (r *Relation) ReadInOrder(ctx context.Context, columns []int, fn func(rec a
 	if columns == nil {
 		columns = columnIndexes(r.Schema)
 	}
+	// VisitFrom supplies one row at a time. Consecutive rows of one record are collected as the rows [from, to) of current, and passed on together.
 	var current arrow.Record
 	var from, to int
 	flush := func() error {

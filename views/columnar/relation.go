@@ -172,6 +172,7 @@ func (r *relation) markDead(h keyHash) {
 // addKey records the key of the row that will be appended next to the relation's unflushed rows, and counts that row as live.
 func (r *relation) addKey(h keyHash) {
 	t := r.tail
+	// The capacity is doubled, because append grows a large slice by only a quarter.
 	if n := len(t.hashes); n == cap(t.hashes) {
 		t.hashes = slices.Grow(t.hashes, n+1)
 	}

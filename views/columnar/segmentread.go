@@ -168,6 +168,7 @@ func eachLevel(b array.Builder, page parquet.Page, put func(i int)) error {
 		return nil
 	}
 	next := 0
+	// In a column of scalars, the definition level 0 means NULL.
 	for _, l := range levels {
 		if l == 0 {
 			b.AppendNull()

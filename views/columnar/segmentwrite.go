@@ -70,6 +70,7 @@ func (w *segmentWriter) begin() error {
 	for i := range found {
 		found[i] = distributionOf(w.sample, i)
 	}
+	// The callback selects the columns that do not need a dictionary, which are all except those of the distribution repeating.
 	ps, err := parquetSchema(w.schema, func(column int) bool { return found[column] != repeating })
 	if err != nil {
 		return err
@@ -99,6 +100,7 @@ func (w *segmentWriter) begin() error {
 }
 
 func (w *segmentWriter) encode(rec arrow.Record) error {
+	// width is the average size of a row. The added 1 keeps it from being zero, and the 1 in the loop lets each pass take at least one row.
 	width := 1 + recordBytes(rec)/max(rec.NumRows(), 1)
 	for from := int64(0); from < rec.NumRows(); {
 		n := min(rec.NumRows()-from, int64(rowGroupRows-w.rowsInGroup))
@@ -167,6 +169,7 @@ func (w *segmentWriter) close() error {
 	if err := w.endGroup(); err != nil {
 		return err
 	}
+	// The footer stores each column's HyperLogLog sketch, from which the planner estimates the number of distinct values.
 	for i := range w.columns {
 		w.footer.KeyValueMetadata = append(w.footer.KeyValueMetadata, format.KeyValue{Key: sketchKey(i), Value: w.columns[i].sketch.encode()})
 	}

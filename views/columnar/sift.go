@@ -37,6 +37,7 @@ func (s *Store) FilterDerived(ctx context.Context, id delta.RelationID, keep fun
 			return nil
 		}
 		run.Rows = keep(run.Rows.NewSlice(int64(start), int64(end)))
+		// The new relation continues the old row numbers. The function keep may return nil to keep no row.
 		run.First = old.Derived.Next + kept
 		if run.Rows == nil {
 			return nil
@@ -45,6 +46,7 @@ func (s *Store) FilterDerived(ctx context.Context, id delta.RelationID, keep fun
 		return s.Extend(run)
 	}
 	err = old.RowsAt(ctx, endOfLog, func(o Origin, rec arrow.Record, i int) (err error) {
+		// o.Index is the row's old number. After this loop, ages[0] is the range that contains the row, and has its arrival time.
 		for len(ages) > 1 && ages[0].End <= o.Index {
 			ages = ages[1:]
 		}
@@ -71,6 +73,7 @@ func (s *Store) replaceWithEmpty(id delta.RelationID) (ages arrivals) {
 	ordinal := old.firstOrdinal()
 	counted := map[*deadRows]int64{} // the row up to which each segment or tail has been counted
 	old.eachArrival(func(dead *deadRows, from int64, a arrival) bool {
+		// This adds the live rows of the range a. They begin at from, the first live row, or at the end of the previous range if that is later.
 		ordinal += a.End - max(from, counted[dead])
 		counted[dead], a.End = a.End, ordinal
 		ages = append(ages, a)

@@ -81,6 +81,7 @@ func (s *Snapshot) SizeOf(id delta.RelationID) Size {
 	if !ok {
 		return Size{}
 	}
+	// A placeholder for a background tick has the earlier size. Once that tick has been applied, resolved has the new size.
 	if r.pending != nil {
 		return cmp.Or(r.pending.resolved.Load(), r).size
 	}
@@ -232,6 +233,7 @@ func (s *Store) publish() {
 	if old != nil {
 		before = &old.relations
 	}
+	// After a restart, the relations are at different Positions until the replay has reached consistentFrom.
 	v := &version{position: a.position, readable: !a.position.Less(a.consistentFrom)}
 	v.relations = before.with(maps.Keys(a.changed), func(id delta.RelationID) *Relation {
 		if r := a.relations[id]; r != nil {
@@ -258,9 +260,11 @@ func (s *Store) snapshotRelation(r *relation) *Relation {
 	}
 	for _, t := range r.tails() {
 		dead := t.dead.share()
+		// Only the current tail can have open rows, because a flush seals the rows of the tails that it takes.
 		if t == r.tail {
 			w.open, w.openAt, w.openDead = t.open, t.sealedRows, dead
 		}
+		// tailRows lets a reader visit the rows of a relation without keys in the order of their appends.
 		if !r.keyed {
 			w.tailRows = append(w.tailRows, tailRows{t.sealed, t.open, t.runs, dead})
 		}
@@ -274,6 +278,7 @@ func (s *Store) snapshotRelation(r *relation) *Relation {
 	}
 	w.refs.Store(1)
 	w.free = func(bool) {
+		// A copy that lacked some changes owns a reference to the complete copy that was made for it later.
 		if w.pending != nil && w.pending.resolved.Load() != nil {
 			w.pending.resolved.Load().release()
 		}

@@ -228,8 +228,10 @@ func (s *Store) load(m *manifest, files []string) error {
 		if err != nil {
 			return err
 		}
+		// Any relation may have rows of a partly applied tick. The end of a tick removes those that have none from the set unfinished.
 		a.relations[r.id], a.unfinished[r.id] = r, true
 		s.noteChange(r)
+		// The store starts at the lowest Position of any relation, and becomes readable at the highest.
 		if mr.Position.Less(a.position) {
 			a.position = mr.Position
 		}
@@ -250,8 +252,10 @@ func (s *Store) load(m *manifest, files []string) error {
 // loadRelation opens a relation from its entry in the manifest, and adds the names of its files to named. budget is the number of bytes that
 // Open may still verify by checksum. Once it is used up, only the size of each Parquet file is checked.
 func (s *Store) loadRelation(mr manifestRelation, named map[string]bool, budget *int64) (*relation, error) {
+	// mr.Unfinished counts the flushed rows of a partly applied tick. The relation already has that many rows, and the replay skips as many.
 	r := &relation{id: mr.ID, keyed: mr.Keyed, saved: mr, mark: mr.Mark, partialTick: partialTick{mr.Unfinished, mr.Unfinished}}
 	r.history = historyOf(&mr)
+	// An entry from an earlier release has no History. It gets one here, because a flush may copy r.saved into the next manifest.
 	r.saved.History = r.savedHistory()
 	if mr.Derived != nil {
 		r.derived = new(*mr.Derived)
@@ -379,6 +383,7 @@ func (s *Store) Positions() []delta.Position {
 	defer s.apply.Unlock()
 	all := []delta.Position{s.apply.durable}
 	for _, r := range s.apply.relations {
+		// Schemas is nil if the manifest does not list the relation yet.
 		if r.saved.Schemas != nil {
 			all = append(all, r.saved.Position)
 		}

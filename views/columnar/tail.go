@@ -142,6 +142,7 @@ func (t *tail) widenInto(w *tail, o *Options) error {
 			return err
 		}
 	}
+	// The rows keep their numbers, so everything that refers to rows by number carries over unchanged.
 	w.dead = deadRows{rows: t.dead.rows, shared: t.dead.shared}
 	w.tailKeys, w.arrivals, w.runs = t.tailKeys, t.arrivals, t.runs
 	return nil

@@ -39,6 +39,7 @@ func (f *tailFile) write(schema *arrow.Schema, batches []arrow.Record) (end int6
 	if m.ipc == nil {
 		m.ipc = ipc.NewWriter(&m.buf, ipc.WithSchema(schema), ipc.WithAllocator(memory.DefaultAllocator))
 	}
+	// Each pass writes one batch, until the last of the given batches is both encoded and completely in the file.
 	for m.failed == nil {
 		if last := len(batches) - 1; last < len(m.ends) && m.ends[last] <= m.written {
 			return m.ends[last], nil

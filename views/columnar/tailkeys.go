@@ -17,6 +17,7 @@ const tailKeyBytes = 32
 
 // newest returns the number of the last row with the given key, whether that row is live or dead.
 func (k *tailKeys) newest(h keyHash) (row uint32, found bool) {
+	// A table that would be half full is replaced by one whose size is a power of two above twice the number of rows. The loop then refills it.
 	if len(k.slots) <= 2*len(k.hashes) {
 		k.slots, k.indexed = make([]uint32, 4<<bits.Len(uint(len(k.hashes)/2))), 0
 	}

@@ -83,6 +83,7 @@ func (r *Relation) Widest(segments []Segment, column int) (rows, bytes int64) {
 	if column >= r.Schema.NumFields() || hasFixedWidth(r.Schema.Field(column)) {
 		return 0, 0
 	}
+	// before is the text of the default with which the column was added. It gives the width of the rows in segments that lack the column.
 	before, _ := r.Schema.Field(column).Metadata.GetValue(row.BeforeKey)
 	extents := appendExtents(nil, r.open, column)
 	for _, t := range r.Tails {
