@@ -150,6 +150,7 @@ func (b *Batch) writePosition() (err error) {
 	for _, rel := range b.owners {
 		err = errors.Join(err, b.b.Set(metaKey(metaAhead, rel), pos, nil))
 	}
+	// owners is nil in a batch from Begin. Such a batch writes metaNewest only after SetComplete, because otherwise both Positions are equal.
 	switch {
 	case b.owners != nil:
 		return err
@@ -169,6 +170,7 @@ func (b *Batch) notePosition() {
 	if b.owners != nil {
 		return
 	}
+	// committedPosition lets a new snapshot learn its Position without a read from Pebble.
 	s.committedPosition.Store(new(b.pos))
 	s.mu.position = b.pos
 	if b.complete == nil {
@@ -221,6 +223,7 @@ func (s *Store) loadRelationPositions(name []byte) error {
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
+		// relationOf expects one byte before the id, and the prefix name has two.
 		rel, err := relationOf(it.Key()[1:])
 		if err != nil {
 			return err

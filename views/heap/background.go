@@ -95,6 +95,7 @@ func (b *Batch) DeferToBackground(ids []delta.RelationID) *Background {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range ids {
+		// The relation counts as changed at once, so that a reader of changes does not skip it while its undo records are still unwritten.
 		s.mu.lastChange[id] = b.pos
 		s.mu.background[id] = append(s.mu.background[id], g)
 	}
@@ -136,6 +137,7 @@ func (g *Background) End(failure error) {
 	}
 	s.mu.Lock()
 	for _, id := range g.IDs {
+		// The background batches of a relation end in order, so g is the first in the list.
 		s.mu.background[id] = slices.Delete(s.mu.background[id], 0, 1)
 		if len(s.mu.background[id]) == 0 {
 			delete(s.mu.background, id)
@@ -263,5 +265,6 @@ func (s *Snapshot) snapshotFor(id delta.RelationID) (*Snapshot, error) {
 	if err := g.await(context.Background()); err != nil {
 		return nil, err
 	}
+	// The data comes from the later snapshot. The Position, and the earlier rows of a snapshot from AsOf (past), remain those of s.
 	return &Snapshot{s: g.result.s, state: g.result.state, epoch: g.result.epoch, pos: s.pos, past: s.past}, nil
 }

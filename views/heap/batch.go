@@ -140,6 +140,7 @@ func (b *Batch) GetIndex(index delta.RelationID, entry []byte) (key []byte, foun
 
 // Set writes a row and returns the one it replaces.
 func (b *Batch) Set(rel delta.RelationID, key, row []byte) (old []byte, existed bool, err error) {
+	// A nil value means a deletion in this package, so an empty row must not be nil.
 	if row == nil {
 		row = []byte{}
 	}
@@ -184,6 +185,7 @@ func (b *Batch) AddWeight(rel delta.RelationID, key, row []byte, weight int64) (
 		return before, now, nil
 	}
 	var value []byte
+	// grown is the change in the relation's size: the new key and value, if any, minus the old key and value, if any.
 	grown := -len(key) - len(old)
 	if now != 0 {
 		value = append(binary.AppendVarint(make([]byte, 0, len(row)+3), now), row...)
@@ -262,10 +264,12 @@ func (b *Batch) Commit() error {
 		}
 		err = errors.Join(err, b.closeScratch())
 	} else {
+		// A large batch may sort its keys now, so that it holds the commit lock for less time.
 		err = b.presort()
 	}
 	s.undoFiles.committing.Lock()
 	defer s.undoFiles.committing.Unlock()
+	// pruneUndo may add the deletion of obsolete undo records to the batch. floor is the Position up to which they are gone after the commit.
 	floor, failure := b.pruneUndo()
 	if err = cmp.Or(err, failure); err == nil && b.spilled == nil {
 		err = b.applyInMemory(floor)
@@ -276,6 +280,7 @@ func (b *Batch) Commit() error {
 		s.mu.failed = wrap("commit", err)
 		return s.mu.failed
 	}
+	// Pebble now has the batch. The rest updates the state in memory: the Positions, the statistics and the relations with undo records.
 	b.notePosition()
 	s.raiseFloor(floor)
 	for rel, st := range b.stats {
@@ -354,6 +359,7 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *overlayEntry, 
 	}
 	pebbleKey := b.fullKey(spaceRow, rel, key)
 	hasUndoRecord := w != nil && w.undoAt == b.pos
+	// A spill empties the overlay, so the key's undo record for this append may be on disk.
 	if w == nil && b.spilled != nil {
 		_, hasUndoRecord, err = b.spilled.Get(appendUndoKey(nil, rel, b.pos, key))
 		if err != nil {
@@ -397,6 +403,7 @@ func (b *Batch) afterWrite(err error) error {
 // read returns the value of a Pebble key as the batch sees it, or nil if the key is absent. It also returns the key's entry in b.overlay,
 // if the batch has written the key.
 func (b *Batch) read(pebbleKey []byte) ([]byte, *overlayEntry, error) {
+	// The key's row may be in b.runs, which has the rows that Write and Rewrite have not added to the overlay.
 	if len(b.runs) > 0 && pebbleKey[0] == spaceRow {
 		b.addRunsToOverlay(delta.RelationID(binary.BigEndian.Uint32(pebbleKey[1:])))
 	}
@@ -408,6 +415,7 @@ func (b *Batch) read(pebbleKey []byte) ([]byte, *overlayEntry, error) {
 			return v, nil, err
 		}
 	}
+	// The row cache's newestEpoch asks for the newest committed value, as opposed to the value in a snapshot.
 	if v, known := b.store.rowCache.get(nil, pebbleKey, newestEpoch); known {
 		return v, nil, nil
 	}

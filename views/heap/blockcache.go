@@ -56,6 +56,7 @@ func (s *Store) FreezeCacheSize() (release func()) {
 	c.resize(func() {
 		c.mu.freezes++
 		if c.mu.freezes == 1 {
+			// resize leaves room for the size plus the memtables, so their share is subtracted here.
 			c.mu.frozenSize = max(minFrozenCacheSize, s.Cached()-c.memTables)
 		}
 	})

@@ -134,6 +134,7 @@ func nonNil(b []byte) []byte {
 // that read. Nothing is cached if a write has run since, because the value may be stale. add reports whether it has added an entry and the
 // shard is still less than half full.
 func (c *rowCache) add(epoch uint64, key, value []byte) (hasRoom bool) {
+	// An odd epoch means that a write was running when the reader began.
 	if c.limit == 0 || epoch%2 == 1 {
 		return false
 	}
@@ -152,6 +153,7 @@ func (s *cacheShard) insert(limit int, hash uint32, epoch uint64, key, value []b
 	if size > chunkSize/2 {
 		return
 	}
+	// Until the chunk at the hand has room, the shard gets a new chunk if its limit allows that, and otherwise sweeps the next chunk.
 	for visited := 0; len(s.chunks) == 0 || len(s.chunks[s.hand])+size > chunkSize; visited++ {
 		if (len(s.chunks)+1)*chunkSize+s.slots.used*slotBytes <= limit {
 			s.hand, s.chunks = len(s.chunks), append(s.chunks, make([]byte, 0, chunkSize))
@@ -214,6 +216,7 @@ func (c *rowCache) write(b *pebble.Batch, apply func() error) error {
 	for _, changed := range slices.Backward(c.hidden) { // backwards, so that the last value of a key wins
 		s, h, e := c.lock(changed.Key)
 		switch {
+		// Nothing is updated if the entry was evicted, or already has the key's last value. After a failed write, the entry stays hidden.
 		case e == nil || e.epoch() != hiddenEpoch || err != nil:
 		case len(changed.Row) <= len(e.valueBuffer()):
 			e.set(next, changed.Row)
@@ -240,6 +243,7 @@ func (c *rowCache) hide(b *pebble.Batch) bool {
 			continue
 		case kind == pebble.InternalKeyKindSet:
 			value = nonNil(value)
+			// The key is about to exist, so no cached range of absent keys may contain it.
 			c.emptyRanges.excludeKey(key)
 		case kind != pebble.InternalKeyKindDelete:
 			return false
@@ -287,6 +291,7 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	if value, known := s.rowCache.get(dst, pebbleKey, maxEpoch); known {
 		return value, value != nil, nil
 	}
+	// The cache also knows ranges of absent keys. A key may lie in such a range without being absent for this reader, if its snapshot is older.
 	absent, isInEmptyRange := s.rowCache.emptyRanges.check(pebbleKey, maxEpoch)
 	if absent {
 		return nil, false, nil
@@ -296,6 +301,7 @@ func (s *Store) getCached(snap *Snapshot, dst []byte, space byte, id delta.Relat
 	case err != nil:
 	case found:
 		hasRoom := s.rowCache.add(readEpoch, pebbleKey, value[len(dst):])
+		// While the cache is less than half full, the rows that follow this one are cached too.
 		if hasRoom && space == spaceRow {
 			s.readAhead(readEpoch, id, key)
 		}

@@ -54,6 +54,8 @@ func (s *cacheSlots) set(hash, place uint32) {
 func (s *cacheSlots) remove(hash uint32) {
 	gap, mask := s.search(hash), uint32(len(s.table)-1)
 	for at := (gap + 1) & mask; s.table[at].place != 0; at = (at + 1) & mask {
+		// An entry may move into the gap only if the gap does not precede its home slot. The left side is its distance from the home slot, and
+		// the right side is its distance from the gap.
 		if (at-s.table[at].hash)&mask >= (at-gap)&mask {
 			s.table[gap], gap = s.table[at], at
 		}

@@ -67,6 +67,7 @@ func (b *Batch) Write(rel delta.RelationID, r *Run, maxOld int, done func([]Edit
 			if err := b.Write(rel, half, maxOld, done); err != nil {
 				return err
 			}
+			// The rows of the finished half can be freed before the next half reads its own.
 			*half = Run{}
 		}
 		return nil
@@ -161,6 +162,7 @@ func (b *Batch) readOld(rel delta.RelationID, r *Run, maxOld int) (size int, err
 			if b.store.opts.VerifyOld && r.origins[entry.Index].oldKnown && !bytes.Equal(e.Old, row) {
 				return 0, errors.Join(errs.New(errs.Internal, "heap: key %x of relation %d has row %x, and not %x", e.Key, rel, row, e.Old), stored.close())
 			}
+			// Each edit's new row is the old row of the key's next edit.
 			e.Old, row = row, e.Row
 			size += 2*len(e.Key) + len(e.Old) + len(e.Row)
 		}
@@ -194,6 +196,7 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 				undo[appendIndex] = append(undo[appendIndex], int32(entry.Index))
 			}
 		}
+		// The count is unchanged if every edit of the key has deleted a row that did not exist.
 		if sum.written == before {
 			continue
 		}
@@ -210,6 +213,7 @@ func (b *Batch) writeRows(rel delta.RelationID, r *Run) (undo [][]int32, err err
 	written.to = b.b.Len()
 	if sum.written > 0 {
 		b.runs[rel] = append(b.runs[rel], written)
+		// The entry records that rel has undo records. Its nil value tells Rewrite that any key of rel may already be written.
 		b.undoRelations[rel] = nil
 		st := b.countsOf(rel)
 		st.Rows += sum.Rows

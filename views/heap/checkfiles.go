@@ -24,6 +24,7 @@ func CheckFiles(ctx context.Context, fs vfs.FS, dir string, wanted func(path str
 	o.DisableTableStats = true
 	o.CacheSize = 1 << 20
 	o.MemTableSize = 1 << 20
+	// Impatient makes a write fail on a full disk, instead of waiting for space.
 	db, err := lsm.Open(dir, lsm.Options{Pebble: o, Impatient: true})
 	if errors.Is(err, pebble.ErrDBDoesNotExist) {
 		return nil

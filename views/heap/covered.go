@@ -117,6 +117,7 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 		if !ok {
 			return errs.New(errs.Corrupt, "heap: %s of %s holds more than undo records up to %v", name, s.opts.Dir, floor)
 		}
+		// Several files of one relation map to the same key range, which is excised once.
 		if !excised[string(span.Start)] {
 			excised[string(span.Start)] = true
 			if err := s.db.Excise(context.Background(), span); err != nil {
@@ -127,6 +128,7 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 	if err := s.forgetUndoFiles(floor, files); err != nil {
 		return wrap("drop undo records", err)
 	}
+	// The stored floor is only ever raised. Encoded Positions compare as the Positions do.
 	stored, found, err := s.get(nil, metaFloor)
 	if key := floor.AppendBinary(nil); err == nil && (!found || bytes.Compare(stored, key) < 0) {
 		err = wrap("drop undo records", s.db.Set(metaFloor, key, pebble.NoSync))
@@ -144,6 +146,7 @@ func (s *Store) forgetUndoFiles(floor delta.Position, files []undoFileID) error 
 		return nil
 	}
 	err := s.loadUndoRelations()
+	// The records of this pseudo-relation list the readable Positions. They never point into the files, so they are kept.
 	delete(s.undoRelations, marksRelation)
 	for rel := range s.undoRelations {
 		err = errors.Join(err, s.db.DeleteRange(appendPrefix(nil, spaceUndo, rel), appendUndoKey(nil, rel, nextPosition(floor), nil), pebble.NoSync))

@@ -53,6 +53,7 @@ func (s *Store) Writes(rel delta.RelationID, from, to delta.Position, fn func(Di
 		return err
 	}
 	defer snap.Close()
+	// If a background batch was still writing the relation, snapshotFor waits for it, and returns the state that it has left.
 	if snap, err = snap.snapshotFor(rel); err != nil {
 		return err
 	}
@@ -116,6 +117,7 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 	if err != nil {
 		return err
 	}
+	// A snapshot from AsOf reads through the snapshot on which AsOf was called.
 	if s.past != nil {
 		return s.past.base.RowsAt(rel, at, fn)
 	}
@@ -129,6 +131,8 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 		if err := s.checkNotErased(metaRowsFrom, rel, at); err != nil {
 			return err
 		}
+		// This merges the current rows with the changed keys. For a changed key, its earlier row replaces the current one. The argument
+		// named then has a tag byte, which says whether the key had a row, followed by that row.
 		err = s.eachChangedKey(rel, at, s.pos, func(key, then, _ []byte) error {
 			for ; more && bytes.Compare(it.Key(), key) < 0; more = it.Next() {
 				if err := fn(it.Key(), it.Value()); err != nil {

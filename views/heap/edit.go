@@ -84,6 +84,7 @@ func (b *Batch) rewrite(rel delta.RelationID, edits []Edit) error {
 		if e.Old != nil {
 			grown -= len(e.Key) + len(e.Old)
 		}
+		// applyTo has built the value in buf, and may have grown it. The larger buffer is kept for the next edit.
 		if e.Weight != 0 && value != nil {
 			buf = value
 		}
@@ -143,6 +144,7 @@ func (s *Store) Stage(rel delta.RelationID, since delta.Position, edits []Edit) 
 			err = out.Delete(pebbleKey, nil)
 		} else {
 			stats.Bytes += int64(len(e.Key) + len(value))
+			// The undo record says that the key was absent before since, even if an earlier call has written the key.
 			err = errors.Join(out.Set(pebbleKey, value, nil), out.Set(undo, []byte{undoAbsentTag}, nil))
 		}
 		if err != nil {
@@ -222,6 +224,7 @@ func (s *Store) unstageEach(mark []byte, unstage func(delta.RelationID) error) e
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
+		// relationOf expects one byte before the id, and the prefix mark has two.
 		id, err := relationOf(it.Key()[1:])
 		if err == nil {
 			err = unstage(id)

@@ -123,6 +123,7 @@ func (s *Store) findEmptyRange(space byte, id delta.RelationID, key []byte) {
 	if hi = s.nextKeyOrTombstone(lo, hi); bytes.Compare(lo, hi) >= 0 {
 		return
 	}
+	// nextKeyOrTombstone does not report a failed read, so an ordinary iterator confirms that the range is empty.
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return
@@ -143,6 +144,7 @@ func (s *Store) findEmptyRange(space byte, id delta.RelationID, key []byte) {
 // iterator would step over any number of tombstones. The caller must verify that the range up to the result is empty, because ScanInternal
 // does not report a failed read.
 func (s *Store) nextKeyOrTombstone(lo, hi []byte) []byte {
+	// Both callbacks, for a single key and for a range deletion, end the scan at their first call. A truncated key only narrows the range.
 	stop := func(key []byte) error {
 		hi = bytes.Clone(key[:min(len(key), maxRangeKeyBytes)])
 		return io.EOF

@@ -120,6 +120,7 @@ func (g *gaps) write(b *pebble.Batch, apply func() error) error {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 	defer g.version.Add(1)
+	// If the written keys are unknown or cannot be read, all gaps are forgotten.
 	if b == nil || g.shrink(b) != nil {
 		g.known.Store(nil)
 	}
@@ -154,6 +155,7 @@ func (g *gaps) shrink(b *pebble.Batch) error {
 		if !ok {
 			break
 		}
+		// Only a new row or index entry can fill a gap. A deletion leaves it empty.
 		if kind != pebble.InternalKeyKindSet || key[0] != spaceRow && key[0] != spaceIndex {
 			continue
 		}
@@ -204,6 +206,7 @@ func (g *gaps) add(s span, steps int) {
 	if touched := list[from:to]; len(touched) > 0 {
 		joined.lo = slices.MinFunc([][]byte{s.lo, touched[0].lo}, bytes.Compare)
 		joined.hi = slices.MaxFunc([][]byte{s.hi, touched[len(touched)-1].hi}, bytes.Compare)
+		// The merged gap inherits the earlier extents of only one gap, the one that saves the most steps. If it equals that gap, nothing is new.
 		costliest := slices.MaxFunc(touched, func(a, b *gap) int { return cmp.Compare(a.steps, b.steps) })
 		if bytes.Equal(joined.lo, costliest.lo) && bytes.Equal(joined.hi, costliest.hi) {
 			return

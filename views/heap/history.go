@@ -43,6 +43,7 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 		d := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
 		record, changedAgain, err := next.get(undoKey)
 		if changedAgain {
+			// The next undo record of the key has the row that this change left.
 			_, _, d.New, err = splitUndo(undoKey, record)
 		} else if err == nil {
 			d.New, _, err = snap.Get(rel, key)
@@ -81,6 +82,7 @@ func (n *successors) link(it *pebble.Iterator) error {
 	}
 	var rowKey, undoKey []byte
 	visit := func(_ delta.Position, key, old []byte) error {
+		// The prefix spaceRow keeps the rows' keys apart from the undo keys in the same map.
 		rowKey = append(append(rowKey[:0], spaceRow), key...)
 		later, found, err := n.get(rowKey)
 		if found {

@@ -110,6 +110,7 @@ func (it *Iterator) Next() bool {
 	if it.err != nil || it.base.Iterator == nil {
 		return false
 	}
+	// base moves at the start, and after its entry has been returned. After an override, it still points at an entry that is yet to come.
 	if !it.started || it.onBase {
 		it.started = true
 		it.base.move()
@@ -140,6 +141,7 @@ func (it *Iterator) Next() bool {
 				return false
 			}
 		}
+		// The override replaces the Pebble entry with the same key, so that entry is skipped.
 		if order == 0 {
 			it.base.move()
 		}
@@ -156,6 +158,7 @@ func (it *Iterator) Restart(lower, upper []byte) {
 	if it.err != nil || it.base.Iterator == nil {
 		return
 	}
+	// The old lower bound begins with the keyspace and the id, which the new bounds need too.
 	prefix := it.base.rest.lo[:prefixSize]
 	bounds := span{slices.Concat(prefix, lower), slices.Concat(prefix, upper)}
 	it.base.SetBounds(bounds.lo, bounds.hi)

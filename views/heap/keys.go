@@ -125,6 +125,7 @@ func splitUndo(k, v []byte) (pos delta.Position, key, old []byte, err error) {
 
 // undoPosition returns the Position in the key of an undo record.
 func undoPosition(k []byte) (delta.Position, error) {
+	// splitUndo also validates a value, so it gets a valid one that is otherwise unused.
 	pos, _, _, err := splitUndo(k, []byte{undoAbsentTag})
 	return pos, err
 }

@@ -61,6 +61,7 @@ const minRadixKeys = 24
 
 // radixSort sorts order by the keys of the edits that its elements represent. spare is scratch space of the same length.
 func radixSort(order, spare []SortKey, edits []Edit) {
+	// at is the first byte in which the heads differ. It equals the length of a head if they are all equal, or if the group is small.
 	be, at := binary.BigEndian, len(SortKey{}.head)
 	if len(order) >= minRadixKeys {
 		at = commonPrefix(order)

@@ -60,6 +60,7 @@ func (b *Batch) spill() error {
 		case pebble.InternalKeyKindDelete:
 			value = append(value[:0], opDelete)
 		case pebble.InternalKeyKindRangeDelete:
+			// In a range deletion, the value is the end of the range.
 			b.deletedRanges = append(b.deletedRanges, span{slices.Clone(key), slices.Clone(v)})
 			continue
 		default:
@@ -123,11 +124,13 @@ func (b *Batch) ingest() error {
 		}
 		return err
 	})
+	// A batch with owners comes from BeginFor, and may run concurrently with other batches.
 	if err == nil && b.owners != nil {
 		// The ingestion would flush the memtable too, but would block concurrent batches while it does. Flushing first shortens that wait.
 		_ = b.store.db.Flush()
 	}
 	if err == nil && len(paths) > 0 {
+		// The nil batch means that any key may be written, so the store forgets its cached rows and its ranges of deleted keys.
 		err = b.store.write(nil, func() error { return b.store.db.Ingest(context.Background(), append(paths, b.loadedFiles...)) })
 	}
 	return err
@@ -140,6 +143,7 @@ func (b *Batch) writeSorted(w *sstableWriter) error {
 	ranges := b.deletedRanges
 	written, done := b.spilled.Cursor(nil)
 	defer done()
+	// If both cursors have a key, the first one wins. Each range deletion is written just before the first key that follows its start.
 	err := spill.Merge([]spill.Cursor{b.entries.Sorted(nil), written}, func(_ int, key, v []byte) error {
 		for ; len(ranges) > 0 && slices.Compare(ranges[0].lo, key) < 0; ranges = ranges[1:] {
 			if err := w.deleteRange(ranges[0]); err != nil {

@@ -45,6 +45,7 @@ func (b *Batch) Load(rel delta.RelationID, fill func(*Loader) error) error {
 	err = errors.Join(fill(l), l.blocks.flush(), l.rows.close(), l.undo.close(), stored.Close())
 	b.loadedFiles = append(append(b.loadedFiles, l.rows.paths...), l.undo.paths...)
 	b.addStats(rel, l.statsDelta.Rows, int(l.statsDelta.Bytes))
+	// The entry records that rel has undo records, which the store must remove once they are obsolete.
 	b.undoRelations[rel] = nil
 	return b.fail(err)
 }
@@ -56,6 +57,7 @@ func (l *Loader) Put(key, row []byte) (old []byte, err error) {
 		return nil, errs.New(errs.Internal, "heap: key %x is loaded out of order", key)
 	}
 	l.last = appendKey(l.last[:0], spaceRow, l.rel, key)
+	// Deleting a row that does not exist writes nothing.
 	if old, err = l.read(l.last); err != nil || old == nil && row == nil {
 		return nil, err
 	}
@@ -147,6 +149,7 @@ func (p *queuePart) write() {
 		keyLength, n := binary.Uvarint(rest)
 		length, m := binary.Uvarint(rest[n:])
 		rest = rest[n+m:]
+		// length is the value's length plus one, or 0 for a deletion, which has no value.
 		end := keyLength + max(length, 1) - 1
 		p.err = p.files.put(rest[:keyLength], rest[keyLength:end], length > 0)
 		rest = rest[end:]

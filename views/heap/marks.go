@@ -75,6 +75,7 @@ func decodeMark(b []byte) (m Mark, err error) {
 // batches combines several appends into one change. Its past is then exact only at the ends of batches, because the changes since a Position
 // inside a batch include the whole batch. The ends must be recorded, because a replay after a crash may end its batches elsewhere.
 func (b *Batch) Mark(m Mark) error {
+	// The mark is counted and registered like an undo record, so that the removal of old undo records includes it.
 	b.undoRecords++
 	b.undoRelations[marksRelation] = nil
 	return b.fail(b.b.Set(appendUndoKey(nil, marksRelation, b.pos, nil), m.encode(), nil))

@@ -71,6 +71,7 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	if rows, ok := p.mu.relations[rel]; ok {
 		return rows, nil
 	}
+	// If a background batch was still writing the relation, snapshotFor waits for it, and returns the state that it has left.
 	of, err := p.base.snapshotFor(rel)
 	if err != nil {
 		return rows, err
@@ -79,6 +80,7 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	if err := of.checkUndoRetained(p.at); err != nil {
 		return rows, err
 	}
+	// An erasure may have deleted the undo records that the read needs. That error gets the SQLSTATE of "snapshot too old".
 	if err := of.checkNotErased(metaRowsFrom, rel, p.at); err != nil {
 		if e, ok := errors.AsType[*errs.Error](err); ok && e.Kind == errs.NotFound {
 			e.State = errs.SnapshotTooOld

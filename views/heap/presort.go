@@ -30,10 +30,12 @@ func (b *Batch) presort() error {
 		}
 		previous = key
 	})
+	// A batch with a range deletion cannot be reordered, and a batch without descents is already sorted.
 	if !arePoints || descents == 0 {
 		return nil
 	}
 	hasLongRuns := descents < count/minFastRunKeys
+	// A Fullness below 1 means that the batch fits into a memtable.
 	if hasLongRuns && b.Fullness() < 1 {
 		return nil
 	}

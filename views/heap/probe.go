@@ -58,6 +58,7 @@ func (p *probe) find(key []byte) bool {
 		return false
 	}
 	if !p.scattered && p.lookups%scatterCheckInterval == 0 {
+		// Pebble counts only the seeks that reach its internal iterator, which excludes those that the current position already answers.
 		p.scattered = p.it.Stats().ForwardSeekCount[pebble.InternalIterCall] > p.lookups/2
 	}
 	p.lookups++

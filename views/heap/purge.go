@@ -68,6 +68,7 @@ func (s *Store) EraseUndo(rel delta.RelationID, through delta.Position, erased f
 	}
 	for ok := erased != nil && it.First(); ok && err == nil; ok = it.Next() {
 		var at delta.Position
+		// eraseUndo returns the zero Position if the entry has no selected record.
 		if at, err = s.eraseUndo(b, rel, it, erased); !at.IsZero() {
 			last = at
 		}
@@ -90,6 +91,7 @@ func (s *Store) EraseUndo(rel delta.RelationID, through delta.Position, erased f
 func (s *Store) applyUndoDeletions(b *pebble.Batch, rel delta.RelationID, last delta.Position) error {
 	from := relationKey(metaChangesFrom, rel)
 	before, _, err := s.get(nil, from)
+	// The stored Position is only ever raised. Encoded Positions compare as the Positions do.
 	if now := last.AppendBinary(nil); err == nil && bytes.Compare(before, now) < 0 {
 		err = b.Set(from, now, nil)
 	}

@@ -24,6 +24,7 @@ type ascendingReader struct {
 }
 
 func (b *Batch) newAscendingReader(space byte, id delta.RelationID) ascendingReader {
+	// Some of the batch's writes may not be in b.overlay yet, which is the map through which the method read sees them.
 	b.addRunsToOverlay(id)
 	return ascendingReader{batch: b, space: space, id: id}
 }
@@ -33,6 +34,7 @@ func (r *ascendingReader) read(key []byte) (value []byte, err error) {
 	b := r.batch
 	pebbleKey := b.fullKey(r.space, r.id, key)
 	r.reads++
+	// The code below does not see the writes that a batch has spilled to disk, so such a batch always uses point lookups.
 	if r.reads <= readsBeforeProbe || b.spilled != nil {
 		value, _, err = b.read(pebbleKey)
 		return value, err
@@ -40,6 +42,7 @@ func (r *ascendingReader) read(key []byte) (value []byte, err error) {
 	if w := b.overlay[string(pebbleKey)]; w != nil {
 		return w.value, nil
 	}
+	// The probe has passed the last stored key, so this key and all later ones are absent.
 	if r.probe != nil && r.probe.exhausted {
 		return nil, nil
 	}

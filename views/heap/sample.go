@@ -38,6 +38,7 @@ func (s *Store) Sample(ctx context.Context, rel delta.RelationID, n int) ([][]by
 	if size.Rows <= 0 {
 		return nil, nil
 	}
+	// n is lowered so that n rows of average size fit into sampleBytes.
 	n = int(min(int64(n), max(1, sampleBytes/max(1, size.Bytes/size.Rows))))
 	lo, hi := bounds(spaceRow, rel, nil, nil)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})

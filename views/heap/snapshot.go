@@ -119,6 +119,8 @@ func (s *Store) Snapshot() (*Snapshot, error) {
 
 func (s *Store) snapshot() (*Snapshot, error) {
 	snap := &Snapshot{state: s.newestState(), epoch: s.rowCache.epoch.Load()}
+	// committedPosition is nil during a commit, and is a new pointer afterwards. If it is the same before and after the snapshot is taken, no
+	// commit has moved the store's Position in between.
 	settled := s.committedPosition.Load()
 	snap.s = s.db.NewSnapshot()
 	snap.state.getter = snap.s
@@ -126,7 +128,8 @@ func (s *Store) snapshot() (*Snapshot, error) {
 		snap.pos = *settled
 		return snap, nil
 	}
-	// A commit may be under way, and the snapshot may or may not include it, so the Position is read from the snapshot.
+	// A commit may be under way, and the snapshot may or may not include it, so the Position is read from the snapshot. It is the later of
+	// the Position that all relations have reached and, if some relations lag behind, the store's own.
 	for _, key := range [][]byte{metaPosition, metaNewest} {
 		var pos delta.Position
 		b, found, err := get(snap.s, nil, key)

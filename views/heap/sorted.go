@@ -119,6 +119,7 @@ func (f *waitingFile) flush() error {
 		if _, err := f.file.WriteAt(f.buf, f.size); err != nil {
 			return err
 		}
+		// The disk starts on these bytes now, so that the final sync has less to do.
 		vfs.StartWriting(f.file, f.size, int64(len(f.buf)))
 		f.size, f.buf = f.size+int64(len(f.buf)), f.buf[:0]
 		return nil

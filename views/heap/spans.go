@@ -105,6 +105,7 @@ func (n *netChanges) each(fn func(Difference) error) error {
 		return nil
 	}
 	err := n.spill()
+	// The cursor returns the keys without their prefix.
 	next, done := n.disk.Cursor([]byte{spaceRow})
 	defer done()
 	for err == nil {

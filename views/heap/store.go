@@ -146,6 +146,7 @@ func Open(opts Options) (*Store, error) {
 	o := s.pebbleOptions()
 	s.cache = newBlockCache(&opts)
 	o.Cache = s.cache.Cache
+	// Before Pebble flushes, sealUndo syncs the open file of undo records, so that a durable reference never points to bytes that a crash can lose.
 	db, err := lsm.Open(opts.Dir, lsm.Options{Pebble: o, Fatal: opts.Fatal, BeforeFlush: func() { s.sealUndo() }})
 	if err != nil {
 		s.cache.Unref()
@@ -174,6 +175,7 @@ func (s *Store) clearScratch() (err error) {
 		return err
 	}
 	// The directory is named "history" because earlier releases left temporary files under that name.
+	// spill.Open is called even if the space is not needed, because it removes the files that are left in the directory.
 	own, err := spill.Open(spill.Options{FS: fs, Dir: fs.PathJoin(s.opts.Dir, "history")})
 	if s.opts.Spill == nil {
 		s.opts.Spill = own
@@ -250,6 +252,7 @@ func (s *Store) load() error {
 			}
 		}
 	}
+	// Only a batch on which SetComplete was called writes metaNewest, so it may be missing or older than metaPosition.
 	s.mu.position = maxPosition(s.mu.position, s.mu.complete)
 	s.mu.wantedFloor, s.mu.openedAt = s.mu.floor, s.mu.position
 	if err := errors.Join(s.loadAhead(), s.loadOmissions()); err != nil {
@@ -261,6 +264,7 @@ func (s *Store) load() error {
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
+		// relationOf expects one byte before the id, and metaStats has two.
 		id, err := relationOf(it.Key()[1:])
 		if err != nil {
 			return err
@@ -333,6 +337,7 @@ func (s *Store) Flush() error { return wrap("flush", s.retireUndo(s.findExpiredU
 
 // Close flushes and closes the store. All snapshots, iterators and batches must be closed first.
 func (s *Store) Close() error {
+	// From here on, a write fails on a full disk instead of waiting for space, so that Close returns.
 	s.db.StopWaiting()
 	err := s.Flush()
 	if cerr := s.db.Close(); err == nil {

@@ -104,6 +104,7 @@ func (s *Store) raiseFloor(floor delta.Position) {
 	}
 	s.mu.floor = floor
 	for rel, last := range s.mu.lastChange {
+		// The pseudo-relation of the marks, which list the readable Positions, stays tracked because it keeps its record at floor.
 		if rel != marksRelation && !floor.Less(last) {
 			delete(s.undoRelations, rel)
 			delete(s.mu.lastChange, rel)
@@ -136,6 +137,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 		if err != nil {
 			return err
 		}
+		// An append may have several Pebble entries, so its count is complete only when an entry of an earlier append is reached.
 		if pos != current {
 			if rows > 0 && !fn(current, rows) {
 				return nil
@@ -165,6 +167,7 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 	if pos.Less(s.pos) {
 		later, err = s.readEarlierRows(rel, pos, s.pos, s.state.store.opts.Batch)
 	}
+	// If the later changes do not fit into memory, Writes reads the same append, because it can sort on disk.
 	if err == errUndoTooLarge {
 		return s.Writes(rel, delta.Position{Epoch: pos.Epoch, Sequence: pos.Sequence - 1}, pos, fn)
 	} else if err != nil {
@@ -189,6 +192,7 @@ func (s *Snapshot) WritesAt(rel delta.RelationID, pos delta.Position, fn func(Di
 		pebbleKey = appendKey(pebbleKey[:0], spaceRow, rel, key)
 		c := Difference{Key: copies.clone(key), Old: copies.clone(old)}
 		var changed bool
+		// If no later append has changed the key, its current row is the row that this append left. A key without a current row was deleted.
 		if c.New, changed = later[string(pebbleKey)]; !changed && advance(now, pebbleKey) {
 			v, err := now.ValueAndErr()
 			if err != nil {

@@ -45,6 +45,7 @@ func (w *undoWriter) add(key, old []byte) error {
 	if w.records == 1 {
 		w.key, w.block = appendUndoKey(w.key[:0], w.rel, w.pos, key), append(w.block[:0], undoBlockTag)
 	}
+	// The record's value is one tag byte, followed by the previous row.
 	w.block = binary.AppendUvarint(binary.AppendUvarint(w.block, uint64(len(key))), uint64(1+len(old)))
 	w.block = appendUndoValue(append(w.block, key...), old)
 	if len(w.block) < undoBlockBytes && !w.singly {
@@ -197,6 +198,7 @@ func (m *undoMerge) visit(c undoCursor, visit undoVisitor) error {
 		return err
 	}
 	err := c.advance()
+	// The comparison is reversed, because the cursors are sorted in descending order of their keys.
 	i, _ := slices.BinarySearchFunc(*m, c.key, func(other undoCursor, key []byte) int { return bytes.Compare(key, other.key) })
 	*m = slices.Insert(*m, i, c)
 	return err

@@ -104,6 +104,7 @@ func (s *Store) retireUndo(files map[undoFileID]undoExtent, flush func() error) 
 	defer f.obsolete.Unlock()
 	open := s.db.Metrics().Snapshots
 	for id, since := range flushed {
+		// A snapshot from before the deletion of the file's key may still read the file.
 		if open.Count > 0 && open.EarliestSeqNum < since {
 			continue
 		}
@@ -169,6 +170,7 @@ func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next [
 			return bytes.Clone(it.Key()), s.apply(b)
 		}
 		visited++
+		// A file that is not in the map has the size 0, so references to newer files stay.
 		if ref, ok := referenceIn(it.Value()); ok && files[ref.File].Size > 0 {
 			block, err := s.undoValue(it)
 			if err == nil {

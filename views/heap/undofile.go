@@ -151,6 +151,7 @@ func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
 			err = set(f.key, undoReference{undoReferenceTag, id, offset})
 		}
 	}
+	// The next batch reuses the buffer, unless it has grown large.
 	if cap(b.frames) <= int(b.store.opts.Batch/8) {
 		b.buffers.frames = b.frames[:0]
 	}
@@ -170,6 +171,7 @@ func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ 
 		}
 		f.open, f.id, f.writeFailed, f.extents[id] = file, id, false, undoExtent{}
 	}
+	// A failed write may have left some of its bytes, so the offsets of later frames would be wrong. The file therefore takes no more frames.
 	if !f.writeFailed {
 		_, err := f.open.Write(frames)
 		f.writeFailed = err != nil
@@ -251,6 +253,7 @@ func (s *Store) readFrame(fs vfs.FS, id undoFileID, offset int64) ([]byte, error
 	frame := make([]byte, frameHeader)
 	_, err = f.ReadAt(frame, offset)
 	size := int64(binary.BigEndian.Uint32(frame[4:]))
+	// A damaged length must not cause a huge allocation. If it exceeds the file, frame keeps only the header, and counts as incomplete below.
 	if err == nil && size <= info.Size()-offset {
 		frame = make([]byte, frameHeader+size)
 		_, err = f.ReadAt(frame, offset)

@@ -123,6 +123,7 @@ func findUnknown(g getter, rel delta.RelationID, pos delta.Position, m Mark) (_ 
 	if slices.Contains(m.Stale, rel) {
 		return &Unknown{Cause: Lost}, nil
 	}
+	// The intervals are stored by their ends. The first one that ends after pos contains pos if it also begins before pos.
 	_, hi := bounds(spaceUndo, unknownIntervalsOf(rel), nil, nil)
 	it, err := g.NewIter(&pebble.IterOptions{LowerBound: appendUndoKey(nil, unknownIntervalsOf(rel), nextPosition(pos), nil), UpperBound: hi})
 	if err != nil {

@@ -64,6 +64,7 @@ func (w *walker) begin(bounds span) {
 
 // move goes to the next key, and sets valid.
 func (w *walker) move() {
+	// With no gaps to find or to jump over, a move is a plain step.
 	if w.movesToWatch == 0 && len(w.knownGaps) == 0 && w.stepping {
 		if w.reverse {
 			w.valid = w.Prev()
@@ -83,6 +84,7 @@ func (w *walker) move() {
 		w.movesToWatch--
 		w.detectGap(passed)
 	}
+	// rest shrinks to the keys beyond the one that was reached.
 	switch {
 	case !w.valid:
 	case w.reverse:
@@ -99,6 +101,7 @@ func (w *walker) move() {
 func (w *walker) forward() bool {
 	for from := w.rest.lo; bytes.Compare(from, w.rest.hi) < 0; {
 		next := w.gapAbove(from)
+		// next.lo is nil if no gap follows, and Pebble then searches without a limit. If from lies inside the gap, there is nothing to search.
 		if next.lo == nil || bytes.Compare(from, next.lo) < 0 {
 			var reached pebble.IterValidityState
 			if w.stepping {
@@ -192,6 +195,7 @@ func (w *walker) detectGap(rest span) {
 		if now.open(w.state.store.newestState(), found, w.reverse) != nil {
 			return
 		}
+		// This walker only confirms the range, and must not look for gaps itself.
 		now.movesToWatch = 0
 		now.move()
 		found = now.skippedRange(found)
