@@ -48,6 +48,7 @@ func (d *durable) queryAborted(p log.Partition, from, to int64, room int) (txns 
 	}
 	// The list in memory is read before the index on disk. A transaction that the flusher moves from memory to disk meanwhile is then not missed.
 	recent, q := ps.aborted, aborted.NewQuery(max(from, ps.abortedFloor), to, room)
+	// While allAborted is set, the index on disk is damaged and the list in memory is complete. store then stays nil, and the disk is not read.
 	var store *segment.Store
 	if v := d.mu.partitions[p]; v != nil && !ps.allAborted {
 		store = v.store
@@ -112,6 +113,7 @@ func (f *flusher) flushAborted(p log.Partition, store *segment.Store) error {
 		}
 	}
 	f.durable.mu.RUnlock()
+	// Renew starts an empty index, and returns the damaged files. They are deleted once the next snapshot is durable.
 	if rebuilt {
 		f.obsolete = append(f.obsolete, store.Aborted().Renew().Remove)
 	}
@@ -149,6 +151,7 @@ func (f *flusher) touchAborted() {
 // with the next snapshot. If the process ends before then, the removal is repeated after the restart.
 func (f *flusher) forgetAborted() error {
 	for p, store := range f.stores {
+		// A list that was rebuilt in memory is written to new index files first, so that the snapshot does not name the damaged ones.
 		if f.durable.allAborted(p) {
 			if err := f.flushAborted(p, store); err != nil {
 				return err

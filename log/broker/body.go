@@ -172,6 +172,7 @@ func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 				return nil, err
 			}
 			n := len(b.Bytes)
+			// A piece ends before the record batch that would make it larger than room. The next piece begins with that batch.
 			if at > begin && at+n-begin > room {
 				all = append(all, log.PartitionBatch{Partition: pb.Partition, Batch: pb.Batch[begin:at:at], BaseOffset: base, Records: records})
 				parts = append(parts, piece)
@@ -192,6 +193,7 @@ func splitAppend(it *item, room int) ([][]log.PartitionBatch, error) {
 	size, begin := 0, 0
 	for i := range all {
 		n := batchFields + len(all[i].Batch)
+		// room already excludes the fixed fields of one piece. They are added back, because n counts them for every piece.
 		if i > begin && size+n > room+batchFields {
 			groups = append(groups, all[begin:i])
 			size, begin = 0, i
@@ -271,6 +273,7 @@ func (c *partialAppend) add(kind byte, e log.Entry) (log.Entry, bool) {
 // payload, in bytes. n is 0 if the first item is an append that exceeds the limit by itself. A first item without an append cannot be split, so it
 // is counted even if it exceeds the limit.
 func countFittingItems(items []*item, most int) (n, size int) {
+	// The payload's first byte is bodyVersion.
 	size = 1
 	if items[0].isAppend() && size+encodedSize(items[0]) > most {
 		return 0, 0

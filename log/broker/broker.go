@@ -91,6 +91,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 			return nil, err
 		}
 	}
+	// An append with a.Reserve frees disk space, so it may use the disk's reserve, and is not delayed for lagging followers.
 	if !a.Reserve {
 		if err := b.CheckRoom(); err != nil {
 			return nil, err
@@ -183,6 +184,7 @@ func (b *Broker) Pin(holder string, p log.Position) error {
 	if !b.InHistory(p) {
 		return errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, p)
 	}
+	// In a cluster, the pin of a backup goes through the journal, so that every member has it. Any other pin is local to this node.
 	if b.member != nil && strings.HasPrefix(holder, log.HoldPrefix) {
 		return b.member.changeHold(context.Background(), holdChanged{holder: holder, at: p})
 	}
@@ -200,6 +202,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		return errs.New(errs.Internal, "the log is already running")
 	}
 	defer close(b.ended)
+	// The flusher has its own goroutine. If it fails, the closed channel failed stops the committer.
 	flushed := make(chan error, 1)
 	failed := make(chan struct{})
 	go func() {
@@ -210,6 +213,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		}
 		flushed <- err
 	}()
+	// The background tasks run until the committer has stopped.
 	cleaning, stopCleaning := context.WithCancel(ctx)
 	var cleaned sync.WaitGroup
 	cleaned.Go(func() { b.cleaner.run(cleaning, b.cleaner.retentionPass) })
@@ -226,6 +230,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		cleaned.Go(func() { b.clock.run(cleaning) })
 		cleaned.Go(func() { b.watchPauses(cleaning) })
 	}
+	// This goroutine is the committer. It writes to the local journal on a single node, and proposes to Raft in a cluster.
 	var err error
 	if b.member == nil {
 		b.leadership.abandonedBulks = b.findAbandonedBulks()
@@ -236,6 +241,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		cleaned.Go(func() { b.repairDamage(cleaning) })
 		err = b.member.run(ctx, failed)
 	}
+	// The flusher ends last, because the background tasks pass work to it. It saves a final checkpoint only after a clean stop.
 	stopCleaning()
 	stopping := errs.New(errs.Unavailable, "the log is stopping")
 	if err != nil {

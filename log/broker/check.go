@@ -117,6 +117,7 @@ func (r *Report) checkStore(store *segment.Store, p log.Partition) {
 		r.Aborted++
 		ends = append(ends, t.Last)
 	})
+	// After any fault, the offsets collected above may be incomplete, so the abort markers are not compared with them.
 	isIntact := len(r.Faults) == 0
 	store.Check(r.addFault, func(b record.Batch) {
 		if !isIntact || len(ends) == 0 || b.BaseOffset < ends[0] {
@@ -199,6 +200,7 @@ func (r *Report) checkKeys(opts Options, dirs directories) {
 func (r *Report) checkJournal(opts Options, dirs directories, snap *snapshot) {
 	names, err := opts.FS.List(dirs.journal)
 	if err != nil || len(names) == 0 {
+		// A log without a journal is valid only if it is new: it has neither a snapshot (number is 0) nor partitions.
 		if snap.number > 0 {
 			r.addFault(errs.New(errs.Corrupt, "journal %s is missing", dirs.journal))
 		} else if err := checkNoPartitions(opts.FS, dirs); err != nil {

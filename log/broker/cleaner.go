@@ -110,6 +110,7 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	}
 	var moves []event
 	now := c.clock.Now()
+	// kept is the sequence of the newest append that may expire. The pins of backups do not count, because they keep only the files.
 	kept := c.broker.removableThroughAt(c.broker.pins.lowestExceptBackups())
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
@@ -122,6 +123,7 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 		expired := c.broker.expiryFunc(&t, now, &history, kept)
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
+			// A partition keeps its start if no segment has expired (-1), or if Options.BeforeRemoval refuses the removal.
 			if start := c.broker.newStart(ctx, p, expired); start >= 0 && c.broker.beforeRemoval(ctx, p, start) == nil {
 				c.broker.copyAbortedToKeyIndex(p, start)
 				moves = append(moves, startMoved{p, start})
@@ -129,6 +131,7 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 		}
 	}
 	return leader.commitEvents(ctx, func(s *state) ([]event, error) {
+		// A move is left out if its partition was dropped meanwhile, or already starts at that offset or later.
 		return slices.DeleteFunc(moves, func(m event) bool {
 			move := m.(startMoved)
 			p := s.partitions[move.partition]
@@ -240,6 +243,7 @@ func (c *cleaner) hasRemovableFiles() bool {
 	starts := c.broker.removableBelow()
 	d.mu.RLock()
 	defer d.mu.RUnlock()
+	// A dropped topic's files may go once no pin precedes the drop. The list is ordered, so testing the oldest drop is enough.
 	if dropped := d.mu.state.dropped; len(dropped) > 0 && dropped[0].at.Sequence <= pinned {
 		return true
 	}
@@ -247,6 +251,7 @@ func (c *cleaner) hasRemovableFiles() bool {
 		if v.store == nil || starts[p] == 0 {
 			continue
 		}
+		// Only the oldest segment is tested. It must end at or below the start offset, and have no append that a pin needs.
 		if infos, _ := v.store.Segments(); len(infos) > 0 && infos[0].Next <= starts[p] && infos[0].Last <= kept {
 			return true
 		}
@@ -292,6 +297,7 @@ func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 	// A restore clears the transactional ids. If the pin precedes a restore, transactions may have been open at it even though no id is known.
 	txns := len(b.durable.mu.state.txns) > 0 || pin.Epoch < b.durable.mu.state.epoch
 	b.durable.mu.RUnlock()
+	// Without transactions, the reader needs nothing at or before its pin. A pin at sequence 0 keeps the whole log anyway.
 	if !txns || kept == 0 {
 		return kept
 	}
@@ -303,6 +309,7 @@ func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 		}
 		open = openTxns{sequence: kept, oldest: e.Time.Add(-b.Properties().LongestTxn())}
 	}
+	// If no transaction was open, the appends through open.sequence may go. Otherwise those since the oldest transaction began must stay.
 	if open.oldest.IsZero() {
 		return open.sequence
 	}
@@ -348,6 +355,7 @@ func (l *openTxnLog) before(sequence uint64) int {
 func (l *openTxnLog) note(now openTxns, pinned uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// If nothing was appended since the last sample, the new sample replaces it.
 	if i := l.before(now.sequence); i >= 0 && l.noted[i].sequence == now.sequence {
 		l.noted = l.noted[:i]
 	}

@@ -113,13 +113,16 @@ func (w *watchedClock) checkLocked() time.Time {
 	jump := ClockJump{At: now.Wall.Round(0), By: now.Wall.Round(0).Sub(last.Wall.Round(0))}
 	jump.Rebooted = now.Boot != last.Boot || now.Uptime < last.Uptime
 	threshold := largeGap
+	// Without a reboot, the uptime says how much time has really passed, and only the rest of the wall clock's change is a jump.
 	if !jump.Rebooted {
 		jump.By -= now.Uptime - last.Uptime
 		threshold = largeJump
 	}
 	switch {
+	// This is the first reading, so there is nothing to compare it with.
 	case last.Wall.IsZero():
 	case w.mu.isClustered && jump.By.Abs() >= raft.MaxSkew:
+		// A member adds the jump to the amount that Now subtracts. A backward jump reduces that amount, but never below zero.
 		w.mu.skipped, w.mu.skippedAt = max(w.mu.skipped+jump.By, 0), time.Now()
 	case !w.mu.isClustered && jump.By >= threshold:
 		w.mu.Jump = jump
@@ -172,6 +175,7 @@ func (w *watchedClock) confirm(confirmed func() bool) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// The confirmation does not cover a further jump that was noticed while the lock was released.
 	if w.mu.skippedAt.Equal(at) {
 		w.mu.skipped = 0
 	}

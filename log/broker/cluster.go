@@ -44,6 +44,7 @@ func (b *Broker) openMember(from *membership) (err error) {
 	b.flusher.release = func(c *checkpoint) []func() error { return m.node.Release(c.member.Checkpoint) }
 	o := *b.opts.Cluster
 	o.Journal, o.From, o.Machine = b.opts.journal(b.dirs), from.Checkpoint, m
+	// o.Keep is how much old journal stays for members that lag. By default it depends on the size of the volume.
 	o.Keep, o.Now = cmp.Or(o.Keep, b.space.keptForMembers()), b.opts.SystemTime
 	o.Report = func() (r raft.Report) {
 		if report := b.opts.Cluster.Report; report != nil {
@@ -60,12 +61,14 @@ func (b *Broker) openMember(from *membership) (err error) {
 	if m.node, err = raft.Open(o); err != nil {
 		return err
 	}
+	// When the disk fills or has room again, the other members get the report at once instead of with the next heartbeat.
 	b.space.changed = m.node.Announce
 	m.Changed(m.node.State())
 	if o.Peers != nil {
 		o.Peers.Handle(holdMethod, m.orderHold)
 		o.Peers.Handle(batchesMethod, b.serveBatches)
 	}
+	// The snapshot's files may already show the effects of the entries up to from.committed, so the state must reach that index too.
 	return m.node.Replay(func() bool { return m.applied.Load() < from.committed })
 }
 
@@ -85,6 +88,7 @@ func (b *Broker) ReplayThrough(p log.Position) error {
 func (b *Broker) bootstrapCluster() error {
 	c := b.freezeCheckpoint()
 	c.member = &membership{Checkpoint: raft.Found(c.place, uint64(b.LeaderEpoch()), b.opts.Cluster.Self)}
+	// The snapshot records the applied Raft index. No Raft node is running yet, so that is the index of the new cluster's first checkpoint.
 	b.flusher.applied = func() uint64 { return c.member.Index }
 	saveErr := b.flusher.save(c)
 	closeFilesErr := b.closeFiles()
@@ -141,7 +145,8 @@ func Reset(opts Options) (end log.Position, err error) {
 	if member, err := IsMember(opts); err != nil || !member {
 		return end, cmp.Or(err, error(errs.New(errs.Invalid, "the log in %s does not belong to a member of a cluster", opts.Dir)))
 	}
-	// The log is opened as a member that never runs, only to replay its whole journal.
+	// The log is opened as a member that never runs, only to replay its whole journal. It claims the highest format level, because Raft refuses to
+	// run with a lower level than the cluster's.
 	opts.Cluster = &Cluster{Self: log.Member{Level: math.MaxInt}}
 	b, err := Open(opts)
 	if err != nil {
@@ -168,7 +173,9 @@ func Reset(opts Options) (end log.Position, err error) {
 			b.pins.remove(holder)
 		}
 	}
+	// The member's function for releasing journal files calls the Raft node, which is now closed. The checkpoint below releases no file.
 	b.flusher.release = func(*checkpoint) []func() error { return nil }
+	// The rest is the last step of a restore: it records a new timeline in the history, begins the next epoch and saves a snapshot.
 	h := b.History()
 	h.Forks = append(slices.Clone(h.Forks), log.Fork{Timeline: rand.Text()[:12], At: s.stamp(s.time)})
 	r := restorer{broker: b, producerIDs: s.producerIDs}

@@ -70,6 +70,7 @@ func (b *Broker) commitLoop(ctx context.Context, failed <-chan struct{}, w write
 			}
 		case <-ctx.Done():
 			b.sequencer.close(errs.New(errs.Unavailable, "the log is stopping"))
+			// The queue is drained before the stop. With a nil channel for failed, only an error of the writer interrupts that.
 			if _, err := b.commitQueued(w, nil); err != nil {
 				return err
 			}
@@ -136,6 +137,7 @@ func (b *Broker) startPreparedCheckpoint() {
 	if b.checkpointPrepared.CompareAndSwap(true, false) {
 		b.checkpointRequested.Store(false) // A later request needs a new checkpoint, because this one may lack the requester's appends.
 		waiters := b.flusher.takeWaiters() // The waiters are taken before the state is copied, so the copy has every append that they have seen.
+		// shrinkJournal asks for a new journal file, on a single node only, so that this checkpoint can release the current one.
 		if b.rollWanted.Swap(false) {
 			_ = b.journal.Roll() // If Roll fails, the current file stays in use. The next write reports the error if it is permanent.
 		}

@@ -87,6 +87,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if !known || rows == nil && t.ID == log.CatalogTopicID {
 		return nil
 	}
+	// Only closed segments are compacted, so the active segment is closed first if it has reached the age longest, in milliseconds.
 	longest := min(t.Number("segment.ms"), t.Number("max.compaction.lag.ms"))
 	if roll := c.broker.opts.CutRoll; t.ID == log.CatalogTopicID && roll > 0 {
 		longest = min(longest, roll.Milliseconds())
@@ -96,6 +97,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	}
 	r := compaction{topic: t, store: store, partition: p, now: c.clock.Now(), maxKeys: c.broker.opts.roundKeys, lastSleep: time.Now()}
 	infos, cleaned := store.Segments()
+	// min.compaction.lag.ms is measured from each segment's newest record. Batch headers may misstate that time, so the records are read.
 	if t.Number("min.compaction.lag.ms") > 0 {
 		if _, err := c.broker.surveySegments(ctx, p, store, infos, math.MaxInt64); err != nil {
 			return err
@@ -110,6 +112,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	if err != nil {
 		return err
 	}
+	// kept is the sequence of the newest append that compaction may touch. The readers that have pinned the log still need the later ones.
 	kept := c.broker.removableThrough()
 	// The catalog topic is compacted only up to the Position that Options.Cut allows, and not past the drop of a topic that still has files.
 	if t.ID == log.CatalogTopicID {
@@ -122,11 +125,13 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		return err
 	}
 	r.aborted, r.hasTxnRecords = record.NewAbortedCursor(c.broker, p, r.upTo), map[int64]bool{}
+	// Compaction keeps each producer's last batch, or the marker that began a newer epoch. c.fences has such markers from earlier compactions.
 	r.producers, r.fences = c.broker.durable.lastWrites(p), map[int64]lastWrite{}
 	for id, f := range c.fences[p] {
 		r.noteEpochBump(id, f)
 	}
 	c.fences[p] = r.fences
+	// The first pass maps each key, or each row of a table, to the offset of its newest record.
 	r.keys, r.seeds = map[[2]uint64]int64{}, [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
 	if rows != nil {
 		r.rows = newRowCompaction(c.broker, &r, rows, bounds.Start)
@@ -139,6 +144,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 	}
 	// The cached appends in memory are evicted, because readers would otherwise still get the removed records from them.
 	c.broker.durable.evictBelow(p, r.upTo)
+	// The second pass rewrites each group of neighboring segments into one file.
 	groups := r.groups()
 	for i, group := range groups {
 		rewritten, err := c.rewrite(ctx, p, store, &r, group)
@@ -150,6 +156,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		if i == len(groups)-1 {
 			clean = r.upTo // The clean offset advances only with the last file, so that an interrupted compaction is repeated.
 		}
+		// The new file is used only if the topic is still compacted, and in the same way: either by record keys or by a table's rows.
 		ok, err := c.broker.flusher.replace(ctx, store, rewritten, clean, func() bool {
 			now, known := c.broker.opts.Rows(ctx, *t)
 			return known && (now == nil) == (rows == nil) && c.isCompacted(t)
@@ -198,6 +205,7 @@ func (c *cleaner) seal(ctx context.Context, store *segment.Store, longest int64)
 	}
 	last := infos[len(infos)-1]
 	age := c.clock.Now().UnixMilli() - last.Created/1e6
+	// Nothing is done if the last segment is closed, empty or too young, or if its creation time is unknown (0).
 	if last.Closed || last.Size == 0 || last.Created == 0 || age < longest {
 		return nil
 	}
@@ -261,6 +269,7 @@ func (r *compaction) chooseSegments(infos []segment.Info, cleaned int64, kept ui
 			continue
 		}
 		dirty += s.Size
+		// A segment that has waited longer than max.compaction.lag.ms makes the compaction due. s.Created is in nanoseconds.
 		overdue = overdue || now-s.Created/1e6 > longest
 	}
 	ratio, err := strconv.ParseFloat(r.topic.Setting("min.cleanable.dirty.ratio"), 64)
@@ -287,6 +296,7 @@ func (r *compaction) buildOffsetMap(ctx context.Context) error {
 				return err
 			}
 			r.noteMarker(&b)
+			// A batch adds no keys if the map is full, if an earlier compaction has covered the batch, or if it is a transaction marker.
 			if full || b.LastOffset() < r.cleanOffset || b.Control() {
 				return nil
 			}
@@ -352,6 +362,7 @@ func (r *compaction) groups() (groups [][]int64) {
 	room := min(r.topic.Number("segment.bytes"), maxMergedSegmentBytes)
 	size, first := int64(0), int64(0)
 	for i, s := range r.files {
+		// A new group begins when the segment's bytes do not fit, or when the group would span more offsets than an int32 can count.
 		if i == 0 || size+s.Size > room || s.Next-first > math.MaxInt32 {
 			groups = append(groups, nil)
 			size, first = 0, s.Base
@@ -370,6 +381,7 @@ func (r *compaction) groups() (groups [][]int64) {
 // empty, so that producer sequences and the end offset can be derived from the batches alone.
 func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 	r.noteMarker(&b)
+	// The delete horizon is the time from which the batch's tombstones, or its marker, may be removed. An earlier compaction has stamped it.
 	horizon, stamped := b.DeleteHorizon()
 	expired := stamped && r.now.UnixMilli() >= horizon
 	tombstones := false
@@ -388,6 +400,7 @@ func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 		isExpiredTombstone := rec.Value == nil && expired
 		return rec.Key == nil || rec.Offset < r.newestOffset(rec.Key) || isExpiredTombstone
 	}
+	// For a table's topic, a filter by rows replaces the filter by keys above. A nil filter means that the batch stays as it is.
 	if r.rows != nil && !aborted && !b.Control() {
 		if drops, err = r.rows.dropFilter(b, expired); drops == nil {
 			return b.Bytes, err
@@ -399,6 +412,7 @@ func (r *compaction) filterBatch(b record.Batch) ([]byte, error) {
 			return false
 		case b.Control():
 			return !expired
+		// The key map covers only the offsets below r.upTo, so any later record stays.
 		case rec.Offset >= r.upTo:
 			return true
 		case drops(rec):

@@ -61,6 +61,7 @@ func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
 	r := w.compaction
 	for i, s := range r.files {
 		err := r.store.Scan(s.Base, func(b record.Batch) error {
+			// The scan skips the batches below the partition's start offset, and all remaining batches once the key map is full.
 			if err := r.throttle(ctx); err != nil || w.full || b.LastOffset() < w.start {
 				return err
 			}
@@ -69,6 +70,7 @@ func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
 			switch {
 			case b.Control():
 				return w.handleMarker(ctx, b, dirty)
+			// A transaction's records take effect only with its commit marker, so handleMarker adds them later.
 			case b.Transactional():
 				if _, begun := w.open[b.ProducerID]; !begun {
 					w.open[b.ProducerID] = b.BaseOffset
@@ -81,6 +83,7 @@ func (w *rowCompaction) buildOffsetMap(ctx context.Context) error {
 				if err := w.addRows(b, at); !errors.Is(err, errOffsetMapFull) {
 					return err
 				}
+				// The key map is full, so the compacted range ends before this batch.
 				w.full, r.upTo = true, b.BaseOffset
 			}
 			return nil
@@ -122,12 +125,15 @@ func (w *rowCompaction) handleMarker(ctx context.Context, marker record.Batch, d
 	spansCleanOffset := dirty && first < w.compaction.cleanOffset
 	mayExceedMaxKeys := txn.Marker-txn.First > int64(w.compaction.maxKeys)
 	keepsTombstones := spansCleanOffset || mayExceedMaxKeys
+	// dropFilter needs a txnEffect if the tombstones must stay, or if rows may be identified differently at the commit than at the first record.
 	if keepsTombstones || !w.ignoresPosition && !w.rows.Alike(began, at) {
 		w.effects[marker.ProducerID] = append(w.effects[marker.ProducerID], txnEffect{first, marker.BaseOffset, at, keepsTombstones})
 	}
+	// An earlier compaction has covered this marker, so the transaction's records need not enter the key map.
 	if !dirty {
 		return nil
 	}
+	// alone is true if the transaction has the whole key map to itself.
 	alone := len(w.compaction.keys) == 0
 	err = record.Committed(ctx, w.broker, txn, func(pb log.PartitionBatch) error {
 		b, _, err := record.Parse(pb.Batch)
@@ -139,6 +145,7 @@ func (w *rowCompaction) handleMarker(ctx context.Context, marker record.Batch, d
 	if !errors.Is(err, errOffsetMapFull) {
 		return err
 	}
+	// The keys do not all fit. Listing the transaction as open again makes dropFilter leave its records unchanged.
 	w.open[marker.ProducerID] = first
 	w.full, w.compaction.upTo = true, marker.BaseOffset
 	if alone {
@@ -211,7 +218,9 @@ func (w *rowCompaction) dropFilter(b record.Batch, expired bool) (func(record.Re
 	if err != nil {
 		return nil, err
 	}
+	// at becomes the Position at which the batch took effect, which may be a later commit. written stays that of the batch's own append.
 	written := at
+	// Tombstones may go only if the batch's delete horizon has passed (expired), and an earlier compaction has covered the batch.
 	dropsTombstones := expired && b.LastOffset() < w.compaction.cleanOffset
 	if b.Transactional() {
 		if first, open := w.open[b.ProducerID]; open && b.BaseOffset >= first {
@@ -224,6 +233,7 @@ func (w *rowCompaction) dropFilter(b record.Batch, expired bool) (func(record.Re
 			}
 		}
 	}
+	// The table must allow the removal too. Forgets needs the real Position, which the method position has not looked up if ignoresPosition is set.
 	if dropsTombstones {
 		if w.ignoresPosition {
 			if written, err = w.broker.PositionOf(w.compaction.partition, b.LastOffset()); err != nil {
@@ -245,6 +255,7 @@ func (w *rowCompaction) dropFilter(b record.Batch, expired bool) (func(record.Re
 	}
 	return func(rec record.Record) bool {
 		name := byOffset[rec.Offset]
+		// A record without a name changes no row, and always stays.
 		if name == nil {
 			return false
 		}

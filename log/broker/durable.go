@@ -160,6 +160,7 @@ func (d *durable) unflushed(maxBytes int64) []tailEntry {
 	if len(d.mu.tail) == 0 {
 		return nil
 	}
+	// from is the index in the tail of the first append after the last flushed one.
 	from := int(d.mu.flushed + 1 - d.mu.tail[0].entry.Position.Sequence)
 	to, size := from, int64(0)
 	for to < len(d.mu.tail) && size < maxBytes {
@@ -234,6 +235,7 @@ func (d *durable) bounds(p log.Partition) (log.Bounds, error) {
 	if ps == nil {
 		return log.Bounds{}, admission.UnknownPartition(p)
 	}
+	// Records may be missing below the clean offset. A restore sets ps.clean, and store.Whole is the end of the last rewritten segment.
 	clean := max(ps.clean, ps.start)
 	if v := d.mu.partitions[p]; v != nil && v.store != nil {
 		clean = max(clean, v.store.Whole())

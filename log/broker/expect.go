@@ -48,11 +48,13 @@ type recordExpect struct {
 func (pt *batchInfo) readKeys(t *log.Topic, indexed bool, batches []byte) error {
 	conditional := t.Enabled(log.ConfigConditional)
 	indexed = indexed || t.Enabled(log.ConfigKeyIndex)
+	// A non-nil pt.read means that an earlier call has already decoded the records.
 	if pt.read != nil || !conditional && !indexed {
 		return nil
 	}
 	read := &parsedRecords{}
 	var it record.Iterator
+	// base counts the offsets of the preceding record batches. It turns an offset within one batch into an offset relative to the first batch.
 	base := int64(0)
 	for b, err := range record.Batches(batches) {
 		if err != nil {
@@ -93,6 +95,7 @@ func (read *parsedRecords) parseConditions(t *log.Topic, r record.Record, delta 
 			continue
 		}
 		partition, want, err := parseExpected(string(h.Value))
+		// A condition on the record's own offset takes a plain offset. A condition on a key may also name a partition, or be -1 for "no record yet".
 		isPlainOffset := want >= 0 && partition < 0
 		switch {
 		case err != nil, want < -1, name == log.HeaderNextOffset && !isPlainOffset:
@@ -284,6 +287,7 @@ func (q *sequencer) checkExpectations(o *topics.Overlay, it *item, expect []log.
 		if !o.Exists(e.Partition) {
 			return admission.UnknownPartition(e.Partition)
 		}
+		// A negative e.NextOffset sets no condition on the next offset. Record is -1 because the condition does not come from a record's headers.
 		if next := q.mu.state.next(e.Partition); e.NextOffset >= 0 && e.NextOffset != next {
 			unmet = append(unmet, log.Unmet{Expect: log.Expect{Partition: e.Partition, NextOffset: e.NextOffset}, Record: -1, Index: i, Actual: next})
 		}
@@ -293,6 +297,7 @@ func (q *sequencer) checkExpectations(o *topics.Overlay, it *item, expect []log.
 		if t := o.Topic(e.Partition.Topic); !t.Enabled(log.ConfigKeyIndex) {
 			return noKeyIndex(t.Name)
 		}
+		// u reports only the condition on the key, because the condition on the next offset was checked above.
 		u := log.Unmet{Expect: e, Record: -1, Index: i}
 		u.Expect.NextOffset = -1
 		if holds, err := q.mu.pending.check(q.mu.state, &u, it.transactionIn(e.Partition.Topic)); err != nil {
@@ -346,6 +351,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 		if read == nil {
 			continue
 		}
+		// rest has the batch's keys that are not in the map before yet. A condition must see only the keys of the records that precede its own.
 		rest := read.keys
 		note := func(k recordKey) {
 			before[topicKey{pb.Partition.Topic, k.name}] = lastRecord{partition: pb.Partition.Index, Entry: keys.Entry{Offset: base + int64(k.delta)}}
@@ -363,6 +369,7 @@ func (q *sequencer) checkHeaders(o *topics.Overlay, it *item, unmet []log.Unmet)
 				if e.partition >= 0 {
 					u.Expect.Partition.Index = e.partition
 				}
+				// If an earlier record of this append has the key, it is the key's last record. Otherwise the log's appends are searched.
 				if last, seen := before[topicKey{pb.Partition.Topic, keys.NameOf(e.key)}]; seen {
 					holds = last.matches(&u)
 				} else if holds, err = q.mu.pending.check(q.mu.state, &u, it.parts[i].transaction()); err != nil {

@@ -309,6 +309,7 @@ func (f *flusher) write(entries []tailEntry) error {
 	size := int64(0)
 	for i := range entries {
 		size += entries[i].size
+		// An append at or below f.appended was added by an earlier attempt, which then failed.
 		if sequence := entries[i].entry.Position.Sequence; sequence > f.appended {
 			if err := f.add(&entries[i]); err != nil {
 				return err
@@ -400,6 +401,7 @@ func (f *flusher) store(p log.Partition) (*segment.Store, error) {
 	}
 	options := f.opts.segments(f.dirs, p)
 	s, err := segment.Open(options, segment.State{})
+	// The directory is left over from before a crash. Its files are deleted, except those to which the journal may refer.
 	if err == nil && f.unclaimed[options.Dir] {
 		err = s.SweepBeforeReplay()
 		delete(f.unclaimed, options.Dir)
@@ -448,6 +450,7 @@ func (f *flusher) syncNewDirs() error {
 // save makes a checkpoint durable. It syncs the files, writes the snapshot that names their sizes, and only then queues the files for removal
 // that the snapshot has made unnecessary.
 func (f *flusher) save(c *checkpoint) error {
+	// The dropped topics and expired segments that no pin needs are taken out first, so that the snapshot does not name them.
 	gone := f.purgeableTopics(c)
 	f.obsolete = append(f.obsolete, removeFuncs(f.retire())...)
 	if err := f.forgetAborted(); err != nil {
@@ -462,6 +465,7 @@ func (f *flusher) save(c *checkpoint) error {
 	if err := f.commits.Sync(); err != nil {
 		return err
 	}
+	// trimmed says, for each partition, up to which offsets the durable key index has lost the entries of removed records.
 	trimmed, err := f.keys.sync()
 	if err != nil {
 		return err
@@ -483,6 +487,7 @@ func (f *flusher) save(c *checkpoint) error {
 	f.removeLater(f.release(c)...)
 	f.removeLater(f.obsolete...)
 	f.obsolete = nil
+	// The callers that wait for this checkpoint are served now, before any of its files changes again.
 	c.notify(&s)
 	return f.purge(gone)
 }
@@ -499,6 +504,7 @@ func (f *flusher) noteCleaned(s *snapshot, trimmed map[log.Partition]keys.Mark) 
 	all := map[log.Partition]compactionProgress{}
 	for p, st := range s.segments {
 		one := compactionProgress{below: st.Cleaned}
+		// The key index is trimmed separately, and may lag behind the segments. The lower of the two offsets then counts.
 		if _, one.keys = f.keys.get(p); one.keys != nil {
 			one.below = min(one.below, trimmed[p].Clean)
 		}

@@ -70,6 +70,7 @@ func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 		case m.After > pin.Sequence:
 			ahead[m.Partition] = true
 			delete(starts, m.Partition)
+		// All later moves are undone, and no partition still needs an earlier one. The older history can be skipped.
 		case len(ahead) == 0:
 			return starts
 		case ahead[m.Partition]:

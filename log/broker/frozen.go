@@ -36,6 +36,7 @@ func (s *state) freeze() *frozenState {
 		ps.shared = true
 		f.partitions = append(f.partitions, frozenPartition{id, *ps})
 	}
+	// An idle txn is never modified, so the copy can share it. An ongoing one is changed in place, and must be encoded now.
 	for _, t := range s.txns {
 		if t.status != log.TxnOngoing {
 			f.idle = append(f.idle, t)

@@ -45,6 +45,7 @@ func (b *Broker) Holds() (holds []log.Hold) {
 			continue
 		}
 		h := log.Hold{Repo: repo, After: pins[holder], Bytes: b.heldBytes(pins[holder].Sequence)}
+		// Since is the commit time of the first append after the pin. It stays zero if there is no such append, or its time is unknown.
 		h.Since, _ = b.TimeOf(log.Position{Sequence: h.After.Sequence + 1})
 		holds = append(holds, h)
 	}
@@ -119,6 +120,7 @@ func (m *member) changeHold(ctx context.Context, h holdChanged) error {
 	request := encodeEvents([]event{h})
 	for {
 		role, changed := m.role()
+		// The error stays ErrNotLeader while no leader is known. After any error, the loop retries until the timeout.
 		var err error = log.ErrNotLeader
 		if role.Leads {
 			_, err = m.orderHold(ctx, request)
@@ -126,6 +128,7 @@ func (m *member) changeHold(ctx context.Context, h holdChanged) error {
 			_, err = m.broker.opts.Cluster.Peers.Call(ctx, role.Leader.Addresses.Cluster, holdMethod, request)
 		}
 		if err == nil {
+			// Confirm waits until this member has applied everything that the cluster has committed, which now includes the change.
 			return m.node.Confirm(ctx)
 		}
 		select {

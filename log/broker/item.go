@@ -82,6 +82,7 @@ func parseAppend(a log.Append) (*item, error) {
 		parts: make([]batchInfo, len(a.Batches)), join: a.JoinTxn, bulk: a.Bulk,
 	}
 	validate := validateProduced
+	// An admission hook may have removed records from a sparse append, so its batches need not have a record at every offset.
 	if a.Sparse {
 		validate = skipValidation
 	}
@@ -89,6 +90,7 @@ func parseAppend(a log.Append) (*item, error) {
 		if err := it.inspectBatch(i, record.Parse, validate); err != nil {
 			return nil, err
 		}
+		// The maximum timestamps in the headers of a new append are trusted, so its records need not be read again to verify them.
 		it.parts[i].checked = true
 	}
 	return it, nil

@@ -108,6 +108,7 @@ func (k *keyIndex) recover(s *state) error {
 			indexed[p] = ps
 		}
 	}
+	// Existing files are opened even if no topic enables the index any longer, so that their entries can be dropped.
 	if _, err := k.fs.Stat(k.dir); err == nil || len(indexed) > 0 {
 		if err := k.open(); err != nil {
 			return err
@@ -322,6 +323,7 @@ func (b *Broker) buildPartition(ctx context.Context, p log.Partition, one *parti
 	if b.keys.mu.partitions[p] != one {
 		return nil // the index was dropped meanwhile, and perhaps enabled again
 	}
+	// Nothing has been trimmed yet, so the mark's clean offset is the start offset, even if the partition is compacted further.
 	one.mark = keys.Mark{Start: bounds.Start, Clean: bounds.Start}
 	if err := x.SetBuilt(p, one.mark); err != nil {
 		return err
@@ -353,6 +355,7 @@ func (b *Broker) trimKeys(ctx context.Context) {
 			continue // The open transaction may still abort, and the entries to be trimmed would then be the last of their keys.
 		}
 		topic, _ := b.TopicByID(p.Topic)
+		// Trimming depends on whether the topic is compacted by record keys (rows is nil) or by a table's rows. It waits until that is known.
 		rows, known := b.opts.Rows(ctx, topic)
 		if !known {
 			continue
@@ -361,6 +364,7 @@ func (b *Broker) trimKeys(ctx context.Context) {
 		if err != nil {
 			continue
 		}
+		// isEffective is false for a record of an aborted transaction. Below the start offset, that transaction may be listed only in the key index.
 		isEffective := func(e keys.Entry) (bool, error) {
 			if e.Offset >= bounds.Start {
 				return !aborted.Has(e.Producer, e.Offset), nil
@@ -441,6 +445,7 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 	if err != nil {
 		return nil, err
 	}
+	// Only committed records count, so the search stays below the last stable offset.
 	if below < 0 || below > bounds.Stable {
 		below = bounds.Stable
 	}
@@ -454,6 +459,7 @@ func (b *Broker) keyOffsets(x *keys.Index, p log.Partition, name keys.Name, belo
 		if e.Offset < bounds.Start || len(found) == n {
 			break
 		}
+		// x.Newest applies the bound itself, but the keys from memory are not filtered.
 		if e.Offset >= below {
 			continue
 		}

@@ -39,10 +39,12 @@ func (n *unindexedKeys) check(s *state, u *log.Unmet, producer int64) (holds boo
 	if err != nil {
 		return false, err
 	}
+	// The key has no record, which only the expected offset -1 matches. The answer is an error if the index may have lost the key.
 	if len(lasts) == 0 {
 		return u.Expect.LastOffset == -1, n.index.checkComplete(s.topics.ByID[topic])
 	}
 	fits := lasts[0].matches(u)
+	// The condition fails if the last record belongs to another producer's open transaction, because that may still commit or abort.
 	u.Open = lasts[0].open && lasts[0].Producer != producer
 	if u.Open || !fits {
 		return false, nil
@@ -54,6 +56,7 @@ func (n *unindexedKeys) check(s *state, u *log.Unmet, producer int64) (holds boo
 	// because the client may have meant that record.
 	for _, l := range lasts[1:] {
 		p := log.Partition{Topic: topic, Index: l.partition}
+		// The search finds the key's last record at or below u.Actual in this other partition.
 		at, found, err := n.lastIn(s, partitionKey{p, name}, u.Actual+1)
 		if err != nil {
 			return false, err
@@ -85,6 +88,7 @@ func (n *unindexedKeys) lastRecords(s *state, topic log.TopicID, name keys.Name)
 		return nil, err
 	}
 	for i := range t.Partitions {
+		// A partition is searched only if the index may have entries of the key there, or the sequencer holds some in memory.
 		if place := (partitionKey{log.Partition{Topic: topic, Index: i}, name}); holding[i] || len(n.entries[place]) > 0 {
 			if l, found, err := n.lastIn(s, place, math.MaxInt64); err != nil {
 				return nil, err
@@ -115,6 +119,7 @@ func (n *unindexedKeys) lastIn(s *state, place partitionKey, below int64) (_ las
 	x, _ := n.index.get(p)
 	ps := s.partitions[p]
 	for e, err := range newestFirst(n.entries[place], x.Newest(p, place.name, below)) {
+		// The sequencer's state lists only the recent aborted transactions. entryAborted checks the durable ones, which may need the disk.
 		skip := err == nil && (e.Offset >= below || ps.hasAborted(e))
 		if err == nil && !skip {
 			skip, err = n.broker.durable.entryAborted(x, p, e)
@@ -160,6 +165,7 @@ func (b *Broker) warmKey(ctx context.Context, topic log.TopicID, name keys.Name)
 		return nil // This is not an error yet, because the append itself may create the topic. The sequencer checks again.
 	}
 	x, err := b.keys.requireBuilt(&t)
+	// x is nil while the index of some partition is not built. The loop waits for one partition after another.
 	for i := int32(0); x == nil && i < t.Partitions; i++ {
 		if _, err = b.keys.await(ctx, log.Partition{Topic: topic, Index: i}); err != nil {
 			return err

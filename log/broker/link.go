@@ -119,11 +119,13 @@ func (b *Broker) Link(ctx context.Context, dir string) (l Linked, err error) {
 		l.open[p] = len(ps.open) > 0
 	}
 	l.segments = saved.segments
+	// saved.journal is the place of the first entry that the checkpoint lacks, so the last entry in the copy is the one before.
 	l.Term, l.Index = s.term, saved.journal.Index-1
 	if s.sequence > 0 {
 		l.At = log.Position{Epoch: s.epochAt(s.sequence), Sequence: s.sequence}
 	}
 	if saved.member != nil {
+		// A new member gets the pins of backups, which all members share. The other pins belong to this node's readers.
 		l.Member = Clone{Checkpoint: saved.member.Checkpoint, Holds: maps.Clone(saved.pins)}
 		maps.DeleteFunc(l.Member.Holds, func(holder string, _ log.Position) bool { return !strings.HasPrefix(holder, log.HoldPrefix) })
 	}
@@ -143,6 +145,7 @@ func (f *flusher) link(to Options, s *snapshot) (linked []vfs.Extent, err error)
 	dirs := to.directories()
 	into := func(dir string, files []vfs.Extent) error {
 		for _, file := range files {
+			// A derived file can be rebuilt from the other files, so the copy can do without it.
 			if _, err := to.FS.Stat(file.Path); errors.Is(err, fs.ErrNotExist) && file.Derived {
 				continue
 			}

@@ -38,6 +38,7 @@ func (w *localWriter) commit(items []*item) (n int, err error) {
 		return 0, err
 	}
 	for _, it := range items[:n] {
+		// The journal's end is the place of the next entry, so the entry that was just written has the index before it.
 		it.entry.Term, it.entry.Index = term, b.journal.End().Index-1
 	}
 	b.publishing.Lock()
@@ -50,6 +51,7 @@ func (w *localWriter) commit(items []*item) (n int, err error) {
 func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) {
 	j, most := w.broker.journal, w.broker.opts.maxPayload()
 	n, size := countFittingItems(items, most)
+	// The first item is an append that does not fit one entry.
 	if n == 0 {
 		return 1, encodeLarge(items[0], most, w.begin, func(p []byte) error {
 			w.buffer = p
@@ -62,11 +64,13 @@ func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) 
 		if err != nil {
 			return n, err
 		}
+		// The buffer is kept for reuse unless it has grown very large.
 		if cap(p) <= 4*journal.PieceSize {
 			w.buffer = p
 		}
 		return n, j.Write(term, p)
 	}
+	// The entry is passed to the journal in pieces, so that the disk writes one piece while the next is encoded in the same buffer.
 	return n, j.WritePieces(term, journal.EntryHeaderSize+size, func(yield func([]byte) bool) {
 		p := w.begin()
 		for _, it := range items[:n] {

@@ -71,6 +71,7 @@ func (m *member) role() (log.Role, <-chan struct{}) {
 // run runs Raft and the committer until ctx ends or one of them fails.
 func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 	m.live = true
+	// Raft outlives ctx, so that the writes in progress at shutdown can still commit. The method watch limits that extra time.
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	m.stopping = running
 	var nodeErr error
@@ -94,6 +95,7 @@ func (m *member) run(ctx context.Context, flusherFailed <-chan struct{}) error {
 		m.mu.undecidedTimer.Stop()
 	}
 	m.mu.Unlock()
+	// The writes of the last term as leader that are still pending fail now, with an unknown outcome.
 	m.failUndecided(nil)
 	if errors.Is(nodeErr, context.Canceled) || errors.Is(nodeErr, errStopped) {
 		nodeErr = nil
@@ -112,9 +114,11 @@ func (m *member) watch(ctx, running context.Context, flusherFailed <-chan struct
 		select {
 		case <-ticker.C:
 			excessLag := m.node.FollowerLag() - tolerableLag
+			// The value is negative while the lag is tolerable, and throttle then does not wait.
 			m.pause.Store(int64(min(excessLag/lagPerPause, longestPause)))
 			m.broker.clock.confirm(m.node.ClockConfirmed)
 		case <-ending:
+			// The shutdown has begun. Setting the channel to nil keeps this case from firing again.
 			ending, deadline = nil, time.After(stopTimeout)
 		case <-deadline:
 			return
@@ -141,12 +145,14 @@ func (m *member) Changed(s raft.State) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b := m.broker
+	// This node's term as leader has ended. Queued writes are refused. Those already proposed may still commit, so they wait for their outcome.
 	if l := m.mu.current; l != nil && (!s.Leads || s.Term != l.term) {
 		m.mu.current, m.mu.role.Log = nil, b
 		b.refuse(b.sequencer.setLeadership(nil), log.ErrNotLeader)
 		close(l.ended)
 		m.mu.undecidedTimer = time.AfterFunc(undecidedTimeout, func() { m.failUndecided(l) })
 	}
+	// A new term as leader begins. It gets its own Broker, and the sequencer accepts writes only through that one.
 	if s.Leads && m.mu.current == nil {
 		l := &leadership{term: s.Term, abandonedBulks: b.findAbandonedBulks(), ended: make(chan struct{})}
 		m.mu.current, m.mu.role.Log = l, &Broker{brokerCore: b.brokerCore, leadership: l}
@@ -195,6 +201,7 @@ func (m *member) replay(e *raft.Entry) error {
 	if err := b.replay(e.Term, e.Index, e.Payload); err != nil {
 		return err
 	}
+	// partial.begun is set while the decoder holds the first pieces of an append that spans several entries.
 	m.advance(e, !b.decoder.partial.begun)
 	return nil
 }

@@ -79,6 +79,7 @@ func (o *Options) findLarge(items []*item) map[log.Partition][]itemBatch {
 // descriptors, it refuses all items.
 func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	f := w.broker.flusher
+	// n is 0 if the first append needs several journal entries. No batch is then written directly.
 	n, _ = countFittingItems(items, f.opts.maxPayload())
 	large := f.opts.findLarge(items[:n])
 	if len(large) == 0 || f.hasCheckpoint() {
@@ -87,8 +88,8 @@ func (w *localWriter) write(items []*item, _ *leadership) (n int, err error) {
 	f.working.Lock()
 	defer f.working.Unlock()
 	f.wantsReferenceVersion = true
-	// The journal may refer to segments only after a snapshot in a newer format is saved, which keeps older releases from opening the log. Until
-	// then the batches go into the journal.
+	// The journal may refer to segments only after a snapshot in a newer format is saved, which keeps older releases from opening the log. Until then
+	// the batches go into the journal. A log that has no snapshot at all (number 0) does not wait for one.
 	if f.snapshotNumber > 0 && !f.hasReferenceVersion {
 		w.broker.requestCheckpoint()
 		return w.commit(items)
@@ -135,6 +136,7 @@ func (f *flusher) writeAhead(large map[log.Partition][]itemBatch) error {
 	if err := f.syncNewDirs(); err != nil {
 		return err
 	}
+	// A partition that has no segments yet is left out, so its batches go into the journal.
 	partitions := slices.DeleteFunc(slices.Collect(maps.Keys(large)), func(p log.Partition) bool { return f.stores[p] == nil })
 	return workers.EachOn(min(maxConcurrentSyncs, len(partitions)), len(partitions), func(_, task int) error {
 		own := large[partitions[task]]
@@ -143,6 +145,7 @@ func (f *flusher) writeAhead(large map[log.Partition][]itemBatch) error {
 			batches[i] = f.segmentBatch(&b.entry, b.parts, b.index)
 		}
 		places, err := f.stores[partitions[task]].WriteAhead(batches)
+		// places may be shorter than own, because only the batches that fit the active segment are written. The others go into the journal.
 		for i := 0; i < len(places) && err == nil; i++ {
 			own[i].parts[own[i].index].written = &places[i]
 		}
@@ -170,6 +173,7 @@ func countWritten(items []*item) (n int) {
 // bytes of those batches.
 func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	p = binary.BigEndian.AppendUint32(append(p, referringVersion), uint32(written))
+	// The table is reserved here and filled in at the end. The variables table and rest are the indexes in p at which it begins and ends.
 	refs, table := make([]reference, 0, written), len(p)
 	p = append(p, make([]byte, written*binary.Size(reference{}))...)
 	rest := len(p)
@@ -220,6 +224,7 @@ func (o Options) resolve(whole, p []byte) ([]byte, error) {
 	}
 	rest, at := p[4+n:], uint32(0)
 	for _, r := range refs {
+		// The references must be in order and lie within the payload, and the result must not exceed the limit of a journal entry.
 		if r.At < at || int(r.At) > len(rest) || len(whole)+int(r.Size) > int(limit.Journal) {
 			return nil, errBody
 		}

@@ -94,6 +94,7 @@ func Exists(opts Options) error {
 	dirs := opts.directories()
 	_, err := opts.FS.Stat(dirs.state)
 	if err != nil {
+		// The variable missing is nil if the directory of the partitions exists. That is a part of a log, even without the state.
 		if _, missing := opts.FS.Stat(dirs.partitions); missing == nil {
 			return nil
 		}
@@ -159,6 +160,7 @@ func (b *Broker) endReplay() error {
 	b.durable.mu.flushed = b.durable.mu.state.sequence
 	b.sequencer = newSequencer(b.durable.mu.state.clone(), b.opts.Clock, &b.hooks, b.keys, b.durable.flushedTo)
 	b.sequencer.mu.pending.broker = b
+	// A single node always leads. A member's sequencer accepts writes only once Raft has elected the member.
 	if b.member == nil {
 		b.sequencer.mu.leader = b.leadership
 	}
@@ -269,6 +271,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 	if err := b.flusher.refreshSettings(); err != nil {
 		return err
 	}
+	// The snapshot names no partition of a dropped topic whose files may go. A crash may have left those files behind, so they are deleted now.
 	s := b.durable.mu.state
 	rest := s.dropped[:0]
 	for _, d := range s.dropped {
@@ -293,6 +296,8 @@ func (b *Broker) replay(term, index uint64, payload []byte) error {
 	err := b.decoder.decode(term, index, payload, func(it *item) error {
 		if !it.isAppend() {
 			b.durable.mu.state.apply(it)
+			// The decoder passes each event as an item of its own. The pins are outside the state, so a change of a backup's pin is applied
+			// separately.
 			b.pins.applyHoldEvent(it.events[0])
 			return nil
 		}
@@ -318,6 +323,7 @@ func (b *Broker) replayAppend(it *item) error {
 	if err := b.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
 		return err
 	}
+	// As in flusher.write, this records that the append is completely added, and resets the list of its written batches.
 	b.flusher.appended, b.flusher.refs = s.sequence, b.flusher.refs[:0]
 	b.replayBacklog.Add(replayWork(&it.entry, it.size))
 	b.replayed += it.size

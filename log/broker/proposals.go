@@ -59,6 +59,7 @@ func (m *member) write(items []*item, l *leadership) (int, error) {
 			l.proposed = l.proposed[:len(l.proposed)-len(proposals)]
 			b.refuse(items, log.ErrNotLeader)
 		}
+		// A lost leadership or a shutdown only refuses these items. Any other error stops the log.
 		if !errors.Is(err, log.ErrNotLeader) && m.stopping.Err() == nil {
 			return 0, err
 		}
@@ -77,6 +78,7 @@ func encodeProposals(items []*item, most int) (proposals []proposal, payloads []
 	}
 	for len(items) > 0 {
 		n, size := countFittingItems(items, min(proposalSize, most))
+		// The first append exceeds proposalSize. It is tried alone against the hard limit, and is split only if it exceeds that too.
 		if n == 0 {
 			n, size = countFittingItems(items[:1], most)
 		}
@@ -162,6 +164,7 @@ func (m *member) applyOwn(e *raft.Entry) (own bool, err error) {
 	for _, it := range items {
 		it.entry.Term, it.entry.Index = e.Term, e.Index
 	}
+	// An entry without items is a piece of a large append other than the last, so it leaves that append incomplete.
 	m.advance(e, len(items) > 0)
 	b.publish(items)
 	select {
@@ -190,6 +193,7 @@ func (m *member) failUndecided(l *leadership) {
 	b.publishing.Lock()
 	defer b.publishing.Unlock()
 	last := m.lastLeadership.Load()
+	// Nothing is pending if this node has never led, or if an entry of a later term has already decided the writes of l.
 	if last == nil || l != nil && l != last {
 		return
 	}

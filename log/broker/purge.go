@@ -29,6 +29,7 @@ func (b *Broker) PurgeJournal(ctx context.Context) error {
 	if b.member != nil {
 		retire = b.member.node.RetireJournal
 	}
+	// retire makes the next write begin a new journal file. gone reports whether all earlier files are deleted, which takes a checkpoint.
 	gone := retire()
 	for {
 		clock.Sleep(ctx, purgePause)
@@ -57,6 +58,7 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 	err := b.flusher.do(ctx, func() error {
 		all, _ := store.Segments()
 		infos = slices.DeleteFunc(all, func(s segment.Info) bool { return s.Base >= below })
+		// Only closed segments can be rewritten, so the active segment is closed if it is among the chosen ones.
 		if len(infos) > 0 && !infos[len(infos)-1].Closed {
 			if err := store.Flush(); err != nil {
 				return err
@@ -76,6 +78,7 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 	if err := b.beforeRemoval(ctx, p, last.Next); err != nil {
 		return err
 	}
+	// The cached appends are evicted, because readers would otherwise still get the erased records from memory.
 	b.durable.evictBelow(p, last.Next)
 	pace := compaction{lastSleep: time.Now()} // This value serves only for its method throttle, which limits the CPU use.
 	found := effectFinder{broker: b, partition: p, store: store, segments: infos}

@@ -51,6 +51,7 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 		d.mu.RUnlock()
 		return nil, nil
 	}
+	// The newest batches are cached in memory, in v.tail. Any older offset is read from the segments.
 	if i := v.find(offset); i >= 0 {
 		// The slice is copied, because eviction clears its elements in place once the lock is released.
 		batches := slices.Clone(v.tail[i:endWithinBytes(v.tail, i, maxBytes)])
@@ -78,6 +79,7 @@ func (b *Broker) Section(p log.Partition, offset int64, lim log.ReadLimit) (_ lo
 	d := b.durable
 	d.mu.RLock()
 	ps, v := d.mu.state.partitions[p], d.mu.partitions[p]
+	// Only Read can report an error or the partition's end, or return batches that are cached in memory (v.find).
 	if ps == nil || offset < ps.start || offset >= ps.next || v.find(offset) >= 0 {
 		d.mu.RUnlock()
 		return log.Section{}, false
@@ -106,6 +108,7 @@ func readTail(batches []tailBatch, offset int64, maxBytes int, memory func(n int
 				return out
 			}
 			if out == nil {
+				// The buffer is allocated once. The n extra bytes allow for a first batch that exceeds maxBytes by itself.
 				size := min(maxBytes, tailSize(batches[i:])) + n
 				if memory != nil {
 					out = memory(size)[:0]
@@ -190,6 +193,7 @@ func (d *durable) tailFromLocked(sequence uint64, maxBytes int) []log.Entry {
 
 // commitsOf returns the offset ranges of the Kafka transactions that an append commits, as its commit markers state them.
 func commitsOf(e *log.Entry) (out []log.TxnRange) {
+	// Effective omits markers and transactional batches. If it omits nothing, the append has no marker, and its batches need not be parsed.
 	if len(e.Effective()) == len(e.Batches) {
 		return nil
 	}
@@ -219,6 +223,7 @@ func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error)
 	if len(got) == 0 {
 		return nil, errs.New(errs.Internal, "append %d is neither in memory nor in the commit index", sequence)
 	}
+	// The first loop chooses the n appends that fit maxBytes, but at least one, and collects the file ranges to read for them.
 	runs := runs{}
 	size, n := 0, 0
 	for ; n < len(got); n++ {
@@ -246,6 +251,7 @@ func (b *Broker) readHistory(sequence uint64, maxBytes int) ([]log.Entry, error)
 			if err != nil {
 				return nil, err
 			}
+			// Thinned says that retention or compaction has removed records. Purged says that a batch is missing because its topic was dropped.
 			if thinned {
 				e.Thinned = true
 			} else if len(p) == 0 {
@@ -305,6 +311,7 @@ func (rs runs) read(d *durable) error {
 // or compaction has removed some of the batch's records, it returns the remaining ones and sets thinned. If the topic is gone, it returns no bytes.
 func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err error) {
 	of := rs[r.Partition]
+	// Once all bytes of the current range are used, the batch is at the start of the partition's next range.
 	if of[0].used == of[0].length {
 		of = of[1:]
 		rs[r.Partition] = of
@@ -314,6 +321,7 @@ func (rs runs) next(d *durable, r commits.Ref) (p []byte, thinned bool, err erro
 	if of[0].bytes != nil {
 		return of[0].bytes[from:of[0].used:of[0].used], false, nil
 	}
+	// The segment was removed or rewritten, so the place in the commit index is stale. The batch is looked up by its offsets instead.
 	store := d.store(r.Partition)
 	if store == nil {
 		return nil, false, nil
@@ -420,11 +428,13 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 		d.mu.RUnlock()
 		return log.Position{}, admission.OutOfRange(p, offset, start, next)
 	}
+	// The partition is empty, so it has no record at or below offset.
 	if next == start && offset >= start {
 		d.mu.RUnlock()
 		return log.Position{}, nil
 	}
 	v := d.mu.partitions[p]
+	// An offset beyond the end stands for the partition's last record.
 	offset = min(offset, ps.next-1)
 	if i := v.find(offset); i >= 0 {
 		defer d.mu.RUnlock()
@@ -449,6 +459,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 		if err != nil {
 			return log.Position{}, err
 		}
+		// covered is true if c has written the offset itself. If the scan has passed the offset without that, c is the nearest earlier append.
 		covered := false
 		for _, r := range c.Refs {
 			if r.Partition == p && r.Base <= offset && offset < r.Base+int64(r.Records) {
@@ -461,6 +472,7 @@ func (b *Broker) positionOfOffset(p log.Partition, offset int64, includesDeleted
 		if passed {
 			return b.positionOf(sequence) // The append was pruned from the commit index, so the result is an estimate.
 		}
+		// The scan has reached the end of the commit index, so scanning more cannot help.
 		if sequence+uint64(count) >= end {
 			return log.Position{}, errs.New(errs.Corrupt, "offset %d of %s partition %d has no append in the commit index", offset, p.Topic, p.Index)
 		}

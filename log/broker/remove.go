@@ -66,6 +66,7 @@ func (f *flusher) removeLater(remove ...func() error) {
 // awaitRemovals waits until all queued deletions have been tried, and returns the error of one that has left its file behind.
 func (f *flusher) awaitRemovals(ctx context.Context) error {
 	tried := make(chan error, 1)
+	// The queue runs in order, so this function, which deletes nothing, runs after all deletions that were queued before it.
 	f.removeLater(func() error {
 		tried <- f.removalFailure
 		return nil

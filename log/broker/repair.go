@@ -92,6 +92,7 @@ func (k *abortedRecords) read(l log.Log, p log.Partition, from, to int64) error 
 // restore has aborted such a transaction without writing a marker.
 func (k *abortedRecords) addTo(ps *partitionState) {
 	for _, t := range k.ended {
+		// The last argument is the sequence of the marker's append. It is 0 because only the sequencer's copy of the state uses it.
 		ps.abort(t.Producer, t.First, t.Last, 0)
 	}
 	for producer, t := range k.open {

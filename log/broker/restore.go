@@ -77,6 +77,7 @@ func RestoreOnto(ctx context.Context, opts Options, base Base, entries iter.Seq2
 	if err := b.openFiles(snap); err != nil {
 		return end, err
 	}
+	// snap.journal.Index is the index of the next journal entry, or 0 in an empty snapshot. r.index is the index before it.
 	r := restorer{broker: b, startsAtZero: base.Whole, begun: snap.state.sequence > 0, index: max(snap.journal.Index, 1) - 1, producerIDs: snap.state.producerIDs}
 	for e, err := range entries {
 		if err == nil {
@@ -130,6 +131,7 @@ func (r *restorer) add(e log.Entry) error {
 			return errs.New(errs.Invalid, "restore: %v is not the position of an append", p)
 		}
 		r.begun = true
+		// The log's history begins with this append, so the state is set to just before it.
 		s.epoch, s.epochs, s.sequence = p.Epoch, []epochStart{{p.Epoch, p.Sequence}}, p.Sequence-1
 	case p.Sequence != s.sequence+1 || p.Epoch < s.epoch:
 		return errs.New(errs.Invalid, "restore: append %v follows %d/%d", p, s.epoch, s.sequence)
@@ -160,6 +162,7 @@ func (r *restorer) add(e log.Entry) error {
 	if err := r.broker.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
 		return err
 	}
+	// As in flusher.write, this records that the append is completely added, and resets the list of its written batches.
 	r.broker.flusher.appended, r.broker.flusher.refs = p.Sequence, r.broker.flusher.refs[:0]
 	if r.unflushed += it.size; r.unflushed > flushBytes {
 		r.unflushed = 0
@@ -170,6 +173,7 @@ func (r *restorer) add(e log.Entry) error {
 
 // checkBatch parses batch i of a restored append, and checks that its records lie within the offsets that the append declares for it.
 func (r *restorer) checkBatch(it *item, i int) error {
+	// taken is the number of offsets that the append declares. It is saved, because inspectBatch replaces it with the number that it finds.
 	taken := it.entry.Batches[i].Records
 	if err := it.inspectBatch(i, record.Parse, skipValidation); err != nil {
 		return err
@@ -211,7 +215,9 @@ func (r *restorer) checkPartitions(it *item) error {
 		}
 		ps := s.partitions[pb.Partition]
 		switch {
+		// The same append creates the partition, so there is no earlier offset to compare with.
 		case ps == nil:
+		// In this case and the next, the partition is still empty, and this is its first restored batch.
 		case ps.next == 0 && ps.start == 0 && r.startsAtZero[pb.Partition]:
 			it.parts[i].fromZero = true
 		case ps.next == 0 && ps.start == 0:
@@ -241,13 +247,16 @@ func (r *restorer) finish(h log.History, from journal.Place) (log.Position, erro
 		startMoved{m.Partition, m.Start}.move(s)
 	}
 	s.setProperties(new(log.Properties).With(h.Properties))
+	// The state keeps the properties' values in s.properties only, and not in its history.
 	s.history, s.history.Properties = h, nil
+	// The transactions that were aborted above are only in memory. touchAborted makes the flush write them to their indexes on disk.
 	b.flusher.touchAborted()
 	if err := b.flusher.flush(); err != nil {
 		return log.Position{}, err
 	}
 	b.durable.mu.flushed = s.sequence
 	var err error
+	// No entry follows the place from, so the function that would replay entries does nothing.
 	b.journal, err = journal.Open(journal.Options{FS: b.opts.FS, Dir: b.dirs.journal, FileSize: b.opts.JournalFileSize, FirstIndex: r.index + 1, Spares: spareFiles},
 		from, func(journal.Entry) error { return nil })
 	if err != nil {

@@ -18,6 +18,7 @@ type flushSettings struct {
 
 func flushSettingsOf(t *log.Topic) flushSettings {
 	r := flushSettings{topic: t, hasKeyIndex: t.Enabled(log.ConfigKeyIndex)}
+	// segment.ms is capped, so that it does not overflow a time.Duration.
 	r.age = time.Duration(min(t.Number("segment.ms"), math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 	if t.IsSet("segment.bytes") {
 		r.bytes = t.Number("segment.bytes")
@@ -44,6 +45,7 @@ func (f *flusher) refreshSettings() error {
 			r = flushSettingsOf(t)
 			deletes, compacts := t.Cleanup()
 			hasNoPolicy := !deletes && !compacts
+			// Options.Cut removes records only from closed segments, so these topics close their segments at the age Options.CutRoll at the latest.
 			usesCutRoll := hasNoPolicy || id == log.CatalogTopicID || t.Name == log.TimeTopic
 			if f.opts.CutRoll > 0 && usesCutRoll {
 				r.age = min(r.age, f.opts.CutRoll)
@@ -54,6 +56,7 @@ func (f *flusher) refreshSettings() error {
 			indexed[log.Partition{Topic: id, Index: i}] = true
 		}
 	}
+	// The cache now has every existing topic, so any further entry belongs to a dropped topic.
 	if len(f.topicSettings) > len(s.topics.ByID) {
 		maps.DeleteFunc(f.topicSettings, func(id log.TopicID, _ flushSettings) bool { return s.topics.ByID[id] == nil })
 	}

@@ -95,6 +95,7 @@ func (b *Broker) serveBatches(_ context.Context, request []byte) ([]byte, error)
 		return nil, errs.New(errs.Invalid, "invalid request for batches: %w", err)
 	}
 	store := b.durable.store(r.Partition)
+	// This member has no segments of the partition, so the response is the flag byte without batches.
 	if store == nil {
 		return []byte{0}, nil
 	}
@@ -173,6 +174,7 @@ func (b *Broker) repairSegment(ctx context.Context, p log.Partition, store *segm
 	verify := func() error { return store.Verify(base, func(int) error { return ctx.Err() }) }
 	err := verify()
 	role, _ := b.Role()
+	// The other members are tried in turn, for as long as the segment is still corrupt.
 	for _, m := range b.Members() {
 		if !errs.Is(err, errs.Corrupt) || m.ID == role.Self {
 			continue
@@ -198,6 +200,7 @@ func (b *Broker) repairSegment(ctx context.Context, p log.Partition, store *segm
 func (b *Broker) openSegments(p log.Partition, state segment.State, m *membership) (*segment.Store, error) {
 	options := b.opts.segments(b.dirs, p)
 	store, damage := segment.Open(options, state)
+	// Only damage can be repaired, and only on a cluster member (m is not nil) that can call its peers.
 	if !errs.Is(damage, errs.Corrupt) || m == nil || b.opts.Cluster.Peers == nil {
 		return store, damage
 	}

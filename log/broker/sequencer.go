@@ -60,6 +60,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 		return nil, false, err
 	}
 	now := q.commitTimeLocked()
+	// The append fails if an earlier append that it builds on (a.After) has failed.
 	if err := log.Failed(a.After...); err != nil {
 		return nil, false, err
 	}
@@ -73,6 +74,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	if err != nil {
 		return nil, false, err
 	}
+	// All batches were duplicates, so the append is a retry, and gets the outcome of the original write.
 	if len(it.entry.Batches) == 0 {
 		return q.retryLocked(last, offsets), false, nil
 	}
@@ -82,6 +84,7 @@ func (q *sequencer) submit(l *leadership, it *item, a *log.Append) (ticket *log.
 	if err := q.checkLocked(a); err != nil {
 		return nil, false, err
 	}
+	// joinTxns checks the transactional batches, and returns the events that add their partitions to their transactions (KIP-890).
 	if it.events, err = s.joinTxns(it, now); err != nil {
 		return nil, false, err
 	}
@@ -159,6 +162,7 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 		return nil, err
 	}
 	it := newEvents(events...)
+	// With batches, the item becomes an append that carries the events. Without any, it has only the events, and gets no Position.
 	if a.Batches = append(a.Batches, batches...); len(a.Batches) > 0 {
 		if it, err = parseAppend(a); err != nil {
 			return nil, err
@@ -170,6 +174,7 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 			}
 		}
 		it.events, it.encoded = events, encodeEvents(events)
+		// The memory is taken even beyond the budget's limit, because waiting for it would block the sequencer's lock.
 		b.forceAcquire(it.size)
 		it.assignPosition(s, now)
 	}
@@ -257,6 +262,7 @@ func (q *sequencer) dropDuplicates(it *item, offsets []int64) (last rememberedWr
 			if numbered[p] {
 				return last, errs.New(errs.Invalid, "%w: batch %d: an idempotent producer sends one batch per partition", log.ErrInvalidRecord, i)
 			}
+			// An append with one batch cannot name a partition twice, so it needs no map.
 			if len(it.entry.Batches) > 1 {
 				if numbered == nil {
 					numbered = map[log.Partition]bool{}

@@ -150,6 +150,7 @@ func decodePartitionState(d *decoder, version uint32) *partitionState {
 			w.time = d.Int()
 			k.batches = append(k.batches, w)
 		}
+		// A remembered producer always has a batch, and other code reads its last batch without a check.
 		if len(k.batches) == 0 {
 			d.Fail()
 			break
@@ -195,6 +196,7 @@ func decodeState(d *decoder, version uint32) *state {
 	if version > 7 {
 		s.history = decodeHistory(d)
 	} else {
+		// An older snapshot has no history, so the history is marked as incomplete up to this point.
 		s.history.Unrecorded = s.stamp(s.time)
 	}
 	return s
@@ -252,6 +254,7 @@ func (s *snapshot) encode(body []byte) []byte {
 	}
 	encodeSurveys(&e, s.segments)
 	sealSnapshot(e.p)
+	// The CRC does not cover the header, so the version can be overwritten after sealSnapshot.
 	if s.allowsReferences {
 		binary.BigEndian.PutUint32(e.p[8:], referenceVersion)
 	}

@@ -117,6 +117,7 @@ func (s *state) apply(it *item) {
 		return
 	}
 	e := &it.entry
+	// The two quotients differ if this append is the first of a new expiryInterval.
 	if e.Time.UnixNano()/expiryInterval != s.time/expiryInterval {
 		defer s.expire() // The call is deferred because expire needs s.time, which is set to this append's time below.
 	}
@@ -144,6 +145,7 @@ func (p *partitionState) remember(b producerBatch, w rememberedWrite) {
 	if p.producers == nil {
 		p.producers = map[int64]*producer{}
 	}
+	// A producer keeps its newest producerWindow-1 batches, to which w is added. A new epoch starts with none.
 	var before []rememberedWrite
 	if known := p.producers[b.id]; known != nil && known.epoch == b.epoch {
 		before = known.batches[max(0, len(known.batches)-producerWindow+1):]
@@ -175,6 +177,7 @@ func (s *state) applyTopic(r log.TopicRecord, at log.Position) {
 	id, _ := topics.ParseID(r.ID)
 	old := s.topics.Apply(r)
 	switch {
+	// The topic did not exist, so there is nothing to drop.
 	case r.Dropped && old == nil:
 	case r.Dropped:
 		for i := range old.Partitions {

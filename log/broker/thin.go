@@ -39,6 +39,7 @@ func (c *cleaner) pruneCommitIndex(ctx context.Context) error {
 	}
 	if t.next == 0 {
 		removals := b.flusher.removals.Load()
+		// No traversal is due if no segment has lost records, and the newest append that stayed only for its commit time must still stay.
 		if removals == t.seen && (t.keptForHistory.IsZero() || isRecent(t.keptForHistory)) {
 			return nil
 		}
@@ -91,6 +92,7 @@ func (r *liveAppendChecker) hasRecords(c *commits.Commit) (bool, error) {
 	}
 	for _, ref := range c.Refs {
 		next := ref.Base + int64(ref.Records)
+		// The batch lies within the partition's last known gap, so the segments need not be read.
 		if g := r.known[ref.Partition]; g.from <= ref.Base && next <= g.to {
 			continue
 		}
@@ -98,6 +100,8 @@ func (r *liveAppendChecker) hasRecords(c *commits.Commit) (bool, error) {
 		if store == nil {
 			continue // The topic was dropped, and its files are gone.
 		}
+		// left is the first offset of the batch that holds ref.Base, or else of the next remaining batch. If it is below next, the append still has a
+		// batch.
 		left, ok, err := store.Left(ref.Base)
 		if err != nil || ok && left < next {
 			return true, err

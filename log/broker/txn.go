@@ -53,6 +53,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 		_, err = b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 			next = log.NoProducer
 			t := s.txns[id]
+			// A caller that presents a producer id must be the current producer, or be retrying the request that has just bumped its epoch.
 			claimsProducer := t != nil && current.ID >= 0
 			isRetry := claimsProducer && current == t.previous
 			isOutdated := claimsProducer && current != t.producer
@@ -68,6 +69,8 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 				h.started = t.started // The last start time is kept, so that the next transaction gets a later one even if the clock goes back.
 			}
 			var markers []log.PartitionBatch
+			// A known transactional id keeps its producer id, with the next epoch. A new one, or one whose epochs are used up, needs a new producer
+			// id.
 			if t != nil && t.producer.Epoch < lastEpoch {
 				h.producer = log.TxnProducer{ID: t.producer.ID, Epoch: t.producer.Epoch + 1}
 			} else if fresh < 0 {
@@ -75,6 +78,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 			} else {
 				h.producer = log.TxnProducer{ID: fresh}
 			}
+			// The previous producer's transaction is aborted. Its markers carry the next epoch, which fences that producer.
 			if t != nil && t.status == log.TxnOngoing {
 				if markers, err = s.buildMarkers(t, false, t.producer.Epoch+1, now); err != nil {
 					return nil, nil, err
@@ -154,6 +158,7 @@ func (b *Broker) EndTxn(ctx context.Context, id string, p log.TxnProducer, commi
 }
 
 func (b *Broker) endTxn(ctx context.Context, id string, p log.TxnProducer, commit, bump bool) (next log.TxnProducer, offsets []log.TxnOffset, err error) {
+	// fresh is a new producer id. It is allocated only after an attempt has failed with errNeedsID, and the loop then tries again.
 	fresh := int64(-1)
 	for {
 		end := endTxnCall{id: id, producer: p, commit: commit, bump: bump, spareProducerID: fresh}
@@ -213,6 +218,7 @@ func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, 
 	switch {
 	case err != nil:
 		return nil, nil, err
+	// An ongoing transaction is ended below. With e.bump, the code below also runs without one, to give the producer its next epoch.
 	case t.status == log.TxnOngoing:
 	case !e.bump && t.status != log.TxnEmpty && t.status != e.status():
 		return nil, nil, errs.New(errs.Conflict, "%w: the transaction of %q has already ended with status %s", log.ErrTxnState, e.id, t.status)
@@ -221,6 +227,7 @@ func (e *endTxnCall) decide(s *state, now int64) (batches []log.PartitionBatch, 
 	}
 	h := t.txnHeader
 	h.status, h.updated, h.previous = e.status(), now, log.NoProducer
+	// epoch goes into the markers. If it exceeds lastEpoch, the markers still carry it, but the producer continues under a new id.
 	epoch := e.producer.Epoch
 	if e.bump {
 		epoch, h.previous = epoch+1, e.producer
@@ -366,6 +373,7 @@ func (b *Broker) readTxn(ctx context.Context, ranges []log.TxnRange) (batches []
 		if err != nil {
 			return nil, err
 		}
+		// The transaction has no marker yet, so its records are read up to the partition's end.
 		r.Marker = bounds.End
 		err = record.Committed(ctx, b, r, func(pb log.PartitionBatch) error {
 			batches = append(batches, pb)
@@ -418,6 +426,7 @@ func (b *Broker) expireTxns(ctx context.Context) {
 		if b.hooks.Refusal() != nil {
 			continue
 		}
+		// firstSeen has the time at which this loop first saw each ongoing transaction. It is rebuilt in each round, which drops the ended ones.
 		now, before := b.opts.Clock.Now(), firstSeen
 		firstSeen = make(map[txnInstance]time.Time, len(before))
 		for _, t := range b.ongoingTxns() {
@@ -453,6 +462,7 @@ func (b *Broker) abortTimedOut(ctx context.Context, late log.Txn) error {
 		}
 		h := t.txnHeader
 		h.status, h.updated, h.previous = log.TxnAborted, now, log.NoProducer
+		// The next epoch fences the producer, which may still be running.
 		h.producer.Epoch++
 		markers, err := s.buildMarkers(t, false, h.producer.Epoch, now)
 		return markers, []event{txnChanged{h}}, err

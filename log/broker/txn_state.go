@@ -94,6 +94,7 @@ func (c txnChanged) apply(s *state) {
 		if t.status == log.TxnOngoing {
 			t.partitions, t.offsets, t.size = old.partitions, old.offsets, old.size
 		}
+		// The producer id may change with the header, so the entry under the old producer id is removed.
 		if s.txnOf[old.producer.ID] == old {
 			delete(s.txnOf, old.producer.ID)
 		}
@@ -262,6 +263,7 @@ func (p *partitionState) stable() int64 {
 func (s *state) abandonTxns() {
 	for _, p := range s.partitions {
 		for producer, first := range p.open {
+			// Without a marker, the transaction counts as ending at the partition's last record.
 			p.abort(producer, first, p.next-1, s.sequence)
 		}
 		p.open = nil
@@ -300,6 +302,7 @@ func (s *state) joinTxns(it *item, now int64) (events []event, err error) {
 	for i := range it.parts {
 		pt, p := &it.parts[i], it.entry.Batches[i].Partition
 		if !pt.transactional {
+			// An idempotent producer must not write a nontransactional batch to a partition in which it has an open transaction.
 			if ps := s.partitions[p]; ps != nil && pt.producer.id >= 0 && len(ps.open) > 0 {
 				if _, open := ps.open[pt.producer.id]; open {
 					return nil, errs.New(errs.Conflict, "%w: a record outside the transaction of producer %d, which is open", log.ErrTxnState, pt.producer.id)

@@ -35,14 +35,17 @@ func (b *Broker) writeOutLoop(ctx context.Context) {
 				}
 			}
 			b.checkpointPrepared.Store(true)
+			// This wakes the committer, which begins the checkpoint.
 			b.sequencer.poke()
 		case <-ticker.C:
 			now := b.replayBacklog.Load()
+			// now-seen is the load since the last tick, and now-written is the load since the last writeback.
 			isQuiet := now-seen < maxQuietBytes
 			hasEnoughToWrite := now-written >= maxQuietBytes
 			if now < seen { // a checkpoint has begun, and has reset the backlog
 				written = 0
 			} else if isQuiet && hasEnoughToWrite && b.durable.flushedTo() >= end {
+				// The last condition above ensures that the flusher has written all appends that were durable at the previous tick.
 				b.writeOut()
 				written = now
 			}
