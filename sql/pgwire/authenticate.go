@@ -38,17 +38,21 @@ const (
 // authenticate returns the role as which the client is logged in. After an error the connection must end, and the client has been told why.
 func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, error) {
 	gate := c.server.o.Gate
+	// Without a gate, every client is accepted as the user that it names. The limit -1 allows any number of sessions.
 	if gate == nil {
 		return &access.Role{Name: name, ConnectionLimit: -1}, nil
 	}
 	v := access.Visit{Listener: ListenerName, Name: name, From: access.AddressOf(c.net.RemoteAddr())}
+	// The gate calls Repeats after a wrong password, so that libpq's automatic retry without TLS does not count as a second failure.
 	v.Repeats = func() bool { return c.server.isRetryWithoutTLS(v, c.tlsState != nil) }
+	// A secure gate requires TLS from every client.
 	if gate.Secure && c.tlsState == nil {
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
 	role, open := gate.Identify(v) // The result open is true if this client needs no password.
 	audited := false
+	// c.untrusted is set if another node relays the connection, and requires credentials from this client's address.
 	isTrusted := open && !c.untrusted
 	hasCertificate := role != nil && c.certificateName == role.Name
 	if !isTrusted && !hasCertificate {
@@ -64,6 +68,7 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 	if err := gate.SpendShare(ListenerName, role.Name, v.From); err != nil {
 		return nil, c.fatal(errs.SQL(codes.TooManyConnections, "%v", err))
 	}
+	// The login is written to the audit log, unless the check of a cleartext password has already done so.
 	if !audited {
 		gate.Entered(v, role.Name)
 	}
@@ -73,6 +78,7 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 // checkPassword checks the client's password. It uses SCRAM, unless the stored password cannot be verified that way and the connection is encrypted
 // or local. In that case it asks for the cleartext password. The result audited is true if the login is already in the audit log.
 func (c *conn) checkPassword(ctx context.Context, gate *access.Gate, v access.Visit) (role *access.Role, audited bool, err error) {
+	// Try refuses a name that has failed too often from this address. Closed refuses a remote client while no role has a password.
 	if err = gate.Try(v); err == nil {
 		err = gate.Closed(v)
 	}
@@ -101,6 +107,7 @@ func (c *conn) authenticateCleartext(ctx context.Context, gate *access.Gate, v a
 	if err != nil {
 		return nil, false, c.fatal(access.Wrong(v.Name, err))
 	}
+	// gate.Password audits the login itself, unless it has already seen the same password succeed (known).
 	return role, !known, nil
 }
 
@@ -133,6 +140,7 @@ func (c *conn) authenticateSCRAM(ctx context.Context, gate *access.Gate, v acces
 	token, answer := rest[4:], int32(authSASLContinue)
 	for {
 		var reply []byte
+		// Attempt runs one step of the exchange under the limit on failed logins, and counts a failure.
 		err := gate.Attempt(ctx, v, func() (err error) {
 			reply, err = e.Step(token)
 			return err
@@ -140,6 +148,7 @@ func (c *conn) authenticateSCRAM(ctx context.Context, gate *access.Gate, v acces
 		if err != nil {
 			return nil, c.fatal(access.Wrong(v.Name, err))
 		}
+		// The exchange has a user only once the client has proved that it knows the password.
 		if e.User() != "" {
 			answer = authSASLFinal
 		}

@@ -40,6 +40,7 @@ func (c *conn) fatal(err error) error {
 // read reads one message, and refuses a body that is larger than the parameter most. If the read may block, it first flushes the responses, for
 // which the client may be waiting. The body is valid until the next read.
 func (c *conn) read(most limit.Bytes) (tag byte, body []byte, err error) {
+	// A message's header has five bytes: the type, and a length that counts its own four bytes too.
 	if c.in.Buffered() < 5 {
 		if err := c.flush(); err != nil {
 			return 0, nil, err

@@ -113,7 +113,7 @@ func (c *conn) run(ctx context.Context) {
 		}
 		c.idle.readyForQuery = tag == 'Q' || tag == 'S' // Query and Sync are answered with ReadyForQuery.
 		c.format = c.session.Format()
-		c.watcher.begin()
+		c.watcher.begin() // While the message is handled, the watcher cancels ctx if the client disconnects.
 		err = c.handleMessage(ctx, tag, body)
 		c.watcher.end()
 		if err != nil {
@@ -209,9 +209,10 @@ func (c *conn) handleSync(ctx context.Context) {
 	failed := c.skipUntilSync
 	c.skipUntilSync = false
 	c.resetRateState()
-	if c.session.Status() == sql.Idle {
+	if c.session.Status() == sql.Idle { // Outside a transaction block, Sync ends the transaction, and its portals with it.
 		c.closePortals()
 	}
+	// If the batch has failed, Sync rolls it back, and the client has already got the batch's one error.
 	if err := c.session.Sync(ctx); err != nil && !failed {
 		c.reportError(err)
 	}
@@ -226,7 +227,7 @@ func (c *conn) handleQuery(ctx context.Context, body []byte) error {
 	}
 	if c.session.Status() == sql.Idle {
 		c.closePortals()
-	} else if unnamed := c.portals[""]; unnamed != nil {
+	} else if unnamed := c.portals[""]; unnamed != nil { // Within a transaction block, a Query destroys only the unnamed portal.
 		c.dropPortal("", unnamed)
 	}
 	defer c.resetRateState()
@@ -240,6 +241,7 @@ func (c *conn) handleQuery(ctx context.Context, body []byte) error {
 	if c.session.Status() == sql.Idle {
 		c.closePortals()
 	}
+	// runStatements commits only if it reaches the last statement. After an error, this Sync rolls the implicit transaction back.
 	if serr := c.session.Sync(ctx); err == nil {
 		err = serr
 	}
@@ -267,9 +269,10 @@ func (c *conn) runStatements(ctx context.Context, text string) error {
 		return nil
 	}
 	if len(list) > 1 {
-		c.session.Group()
+		c.session.Group() // The statements of the message form one implicit transaction block.
 	}
 	for i, st := range list {
+		// The argument false says that no further statement can follow these before the implicit transaction ends.
 		if err := c.applyRateLimit(ctx, false, list[i:]...); err != nil {
 			return err
 		}
@@ -284,6 +287,7 @@ func (c *conn) runStatements(ctx context.Context, text string) error {
 		if err != nil {
 			return err
 		}
+		// COMMIT and ROLLBACK drop the portals of their transaction or savepoint. A Query has no portal of its own to keep, so it passes nil.
 		c.dropEndedPortals(r.Tag(), nil)
 		if i > 0 { // an earlier SET in this message may have changed the output format
 			c.format = c.session.Format()
@@ -348,7 +352,7 @@ func (c *conn) handleParse(ctx context.Context) error {
 	}
 	st := &statement{}
 	switch len(list) {
-	case 0:
+	case 0: // The text is empty, so st.prepared stays nil.
 	case 1:
 		types := make([]row.Type, len(m.ParameterOIDs))
 		for i, oid := range m.ParameterOIDs {
@@ -434,14 +438,15 @@ func (c *conn) decodeArguments(p *portal, m *pgproto3.Bind) error {
 	for _, b := range m.Parameters {
 		size += len(b)
 	}
+	// growth limits how much larger the parsed values may be than the message. A numeric such as 1e100000 expands to 100,001 digits.
 	growth := row.StatementGrowth(size)
 	for i, b := range m.Parameters {
-		if b == nil {
+		if b == nil { // A nil parameter is NULL, which is the zero Value.
 			continue
 		}
 		var err error
 		if formatOf(m.ParameterFormatCodes, i) == binaryFormat {
-			p.args[i], err = row.ParseBinary(c.session.Bind(types[i]), b)
+			p.args[i], err = row.ParseBinary(c.session.Bind(types[i]), b) // session.Bind gives an enum the labels that the statement sees.
 		} else {
 			p.args[i], err = c.format.ParseText(c.session.Bind(types[i]), string(b))
 		}
@@ -459,7 +464,7 @@ func (c *conn) handleDescribe(context.Context) error {
 	m := &c.messages.describe
 	var st *statement
 	var formats []int16
-	if m.ObjectType == 'S' {
+	if m.ObjectType == 'S' { // The object type is 'S' for a prepared statement, and 'P' for a portal.
 		var err error
 		if st, err = c.findStatement(m.Name); err != nil {
 			return err
@@ -477,6 +482,7 @@ func (c *conn) handleDescribe(context.Context) error {
 	} else {
 		p := c.portals[m.Name]
 		if p == nil {
+			// The protocol also treats a cursor that DECLARE has opened as a portal.
 			if cols, ok := c.session.Cursor(m.Name); ok {
 				c.writeRowDescription(cols, nil)
 				return nil
@@ -503,13 +509,15 @@ func (c *conn) handleExecute(ctx context.Context) error {
 		c.writeEmpty('I') // EmptyQueryResponse
 		return nil
 	}
+	// A portal that has already run does not go through session.Execute again, so a failed transaction is checked here.
 	if p.result != nil && c.session.Status() == sql.FailedTx {
 		return errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
+	// A finished portal of a query may be executed again, and returns no rows. That of any other statement may not.
 	if p.done && p.result.Columns() == nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "portal %q cannot be run", m.Portal)
 	}
-	if p.result == nil {
+	if p.result == nil { // The first Execute runs the statement. Later ones only fetch further rows of its result.
 		more := !c.syncFollows() // Unless Sync is the next message, further statements may share this statement's implicit transaction.
 		if err := c.applyRateLimit(ctx, more, p.st.prepared.Statement()); err != nil {
 			return err
@@ -523,7 +531,7 @@ func (c *conn) handleExecute(ctx context.Context) error {
 		}
 		p.result, p.savepoints = r, c.session.Savepoints()
 		c.dropEndedPortals(r.Tag(), p)
-		if cp := r.Copy(); cp != nil {
+		if cp := r.Copy(); cp != nil { // A COPY runs to its end at once, whatever the row limit.
 			if err := c.writeResult(ctx, r); err != nil {
 				return err
 			}

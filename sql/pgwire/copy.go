@@ -70,6 +70,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 			if tag == 'c' {
 				body = nil
 			}
+			// cp.Bytes, if it is set, counts the bytes that the client has sent.
 			if cp.Bytes != nil {
 				cp.Bytes.Add(int64(len(body)))
 			}
@@ -164,6 +165,7 @@ func (w *rowWriter) header() {
 func (w *rowWriter) trailer() {
 	if w.cp.Format.Format == "binary" {
 		w.begin()
+		// A field count of -1 ends the data in the binary format.
 		w.conn.int16(-1)
 		w.conn.end()
 	}
@@ -174,6 +176,7 @@ func (w *rowWriter) row(r row.Row) {
 	if f.Format == "binary" {
 		c.int16(int16(len(r)))
 		for i, v := range r {
+			// Each value is preceded by its length, which is -1 for NULL, and is otherwise filled in after the value is written.
 			if v.IsNull() {
 				c.int32(-1)
 				continue

@@ -44,6 +44,7 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 			err = errs.New(errs.Internal, "reading COPY data: %v", p)
 		}
 	}()
+	// Growth limits how much larger the parsed values may be than the batch's input. A numeric such as 1e100000 expands to 100,001 digits.
 	format.Growth = new(row.StatementGrowth(b.bytes))
 	b.values = slices.Grow(b.values[:0], len(b.fields))[:len(b.fields)]
 	for line := range b.lines {
@@ -58,6 +59,7 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 				err = format.ParseInto(&r[i], cols[i].Type, f.text)
 			}
 			if err != nil {
+				// b.last-b.lines+1 is the number of the batch's first line.
 				return atLine(err, b.last-b.lines+1+line)
 			}
 		}
@@ -95,7 +97,9 @@ func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 	b := &l.batches[l.current]
 	b.bytes += len(data)
 	fault := l.reader.feed(b, data, end)
+	// A malformed line ends the input. The rows before it are still parsed and written, because one of them may have an earlier error.
 	end = end || fault != nil
+	// The text and CSV readers count their rows in b.lines, and the binary reader in b.rows.
 	if !end && b.lines+len(b.rows) < copyBatchRows && b.bytes < copyBatchBytes {
 		return nil
 	}
@@ -103,6 +107,7 @@ func (l *copyLoad) feed(ctx context.Context, data []byte, end bool) error {
 	due := 1 // the number of batches to write, oldest first
 	if end || l.serial {
 		parse()
+		// Going once around the ring writes all batches in order, and the current one last.
 		due = len(l.batches)
 	} else {
 		b.parsing.Go(parse)
@@ -131,6 +136,7 @@ func (l *copyLoad) close() {
 	for i := range l.batches {
 		b := &l.batches[i]
 		b.parsing.Wait()
+		// The buffers keep their capacity, but are cleared so that the pool does not keep the data alive.
 		clear(b.fields[:cap(b.fields)])
 		clear(b.values[:cap(b.values)])
 		*b = copyBatch{fields: b.fields[:0], values: b.values[:0]}

@@ -16,6 +16,7 @@ type csvReader struct {
 }
 
 func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
+	// gather appends b to r.rest, the unread input. It returns false while it is too early to search that input for complete records again.
 	if !r.gather(b, end) {
 		return nil
 	}
@@ -33,6 +34,7 @@ func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
 		if err := r.checkEncoding(line); err != nil {
 			return err
 		}
+		// A line with only \. marks the end of the data.
 		if string(bytes.TrimRight(line, "\r\n")) == `\.` {
 			r.ended = true
 			break
@@ -47,10 +49,12 @@ func (r *csvReader) feed(to *copyBatch, b []byte, end bool) error {
 // field returns field i of a record, and decides whether its text means NULL, considering FORCE_NULL and FORCE_NOT_NULL.
 func (r *csvReader) field(i int, text string, quoted bool) field {
 	f := &r.cp.Format
+	// A field beyond the last column has no options. addLine reports it as an error later, unless the line is a header that is skipped.
 	if text != f.Null || i >= len(r.cp.Columns) {
 		return field{text: text}
 	}
 	name := r.cp.Columns[i].Name
+	// A quoted field is NULL only with FORCE_NULL. An unquoted field is NULL unless FORCE_NOT_NULL applies.
 	if quoted {
 		return field{text: text, null: f.ForceNull["*"] || f.ForceNull[name]}
 	}
@@ -69,6 +73,7 @@ func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok boo
 		return nil, 0, false
 	}
 	f, line := &r.cp.Format, strings.TrimSuffix(string(data[:n]), "\r")
+	// The slow path handles a carriage return within the line, and an escape character that differs from the quote.
 	if strings.IndexByte(line, '\r') >= 0 || f.Escape != f.Quote && strings.IndexByte(line, f.Escape) >= 0 {
 		return nil, 0, false
 	}
@@ -76,6 +81,7 @@ func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok boo
 	for {
 		end := 0
 		if line != "" && line[0] == quote {
+			// end is the index after the closing quote. It is less than 2 if the line has no closing quote.
 			if end = strings.IndexByte(line[1:], quote) + 2; end < 2 {
 				return nil, 0, false
 			}
@@ -93,6 +99,7 @@ func (r *csvReader) readSimpleRecord(data []byte) (fields []field, n int, ok boo
 			r.fields = fields
 			return fields, n + 1, true
 		}
+		// Anything but a delimiter after the field, such as a doubled quote or a quote within an unquoted field, needs the slow path.
 		if line[end] != delimiter {
 			return nil, 0, false
 		}
@@ -141,6 +148,7 @@ func (r *csvReader) readRecord(data []byte, end bool) (fields []field, n int, co
 			add()
 			return fields, i + 1, true, nil
 		case '\r':
+			// Only the next byte shows whether the line ends with \r or with \r\n.
 			if i+1 == len(data) && !end {
 				return nil, 0, false, nil
 			}

@@ -75,6 +75,7 @@ func (l *lineReader) checkEncoding(line []byte) error {
 	}
 	err := errs.SQL(codes.CharacterNotInRepertoire, "invalid byte sequence for encoding \"UTF8\": 0x%02x", bad[:1])
 	hasUTF16Mark := bytes.HasPrefix(line, []byte("\xff\xfe")) || bytes.HasPrefix(line, []byte("\xfe\xff"))
+	// In the first line, a byte order mark or a zero byte suggests UTF-16.
 	if l.line == 0 && (hasUTF16Mark || bad[0] == 0) {
 		err = err.WithHint("The data looks like UTF-16: convert it first, as with iconv -f UTF-16 -t UTF-8.")
 	}
@@ -163,6 +164,7 @@ func indexUnescaped(data []byte, c byte) int {
 func (t *textReader) findLineEnd(data []byte) int {
 	if t.terminator == 0 {
 		cr, lf := indexUnescaped(data, '\r'), indexUnescaped(data, '\n')
+		// A carriage return is the terminator only if a byte other than a newline follows it. With \r\n, the terminator is the newline.
 		isLoneReturn := cr >= 0 && cr+1 < len(data) && data[cr+1] != '\n'
 		switch {
 		case isLoneReturn && (lf < 0 || cr < lf):
@@ -183,6 +185,7 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 	data := t.rest
 	for !t.ended {
 		i := t.findLineEnd(data)
+		// An incomplete line waits for more bytes. At the end of the input, it is the last line, without a terminator.
 		if i < 0 && (!end || len(data) == 0) {
 			break
 		}
@@ -198,6 +201,7 @@ func (t *textReader) feed(to *copyBatch, b []byte, end bool) error {
 		if t.terminator == '\r' && indexUnescaped(line, '\n') >= 0 {
 			return atLine(errs.SQL(codes.BadCopyFileFormat, "literal newline found in data"), t.line+1)
 		}
+		// A line that ends with \r\n still has its carriage return here.
 		if last := len(line) - 1; last >= 0 && line[last] == '\r' && !isEscaped(line, last) {
 			line = line[:last]
 		}
@@ -227,9 +231,11 @@ func (t *textReader) split(line string) {
 		n, escaped := 0, false
 		for ; n < len(line) && line[n] != delim; n++ {
 			if line[n] == '\\' {
+				// The byte after a backslash is skipped, so that an escaped delimiter does not end the field.
 				n, escaped = n+1, true
 			}
 		}
+		// A backslash at the end of the line has moved n beyond it.
 		n = min(n, len(line))
 		switch text := line[:n]; {
 		case isNullMarker(text, t.cp.Format.Null):
@@ -292,6 +298,7 @@ func unescape(b []byte) []byte {
 // parseDigits parses up to n leading digits of b in the given base. It returns their value and how many digits there were.
 func parseDigits(b []byte, base, n int) (v byte, used int) {
 	for used < n && used < len(b) {
+		// d keeps this value, which exceeds any base, for a byte that is not a digit.
 		d := 99
 		switch c := b[used]; {
 		case c >= '0' && c <= '9':

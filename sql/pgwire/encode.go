@@ -95,6 +95,7 @@ func (c *conn) writeError(err error, severity string) {
 		e = &errs.Error{Kind: errs.Internal, Message: err.Error()}
 	}
 	message := e.Message
+	// If e wraps a cause or has no message, the client gets the text of the whole error instead.
 	if e.Err != nil || message == "" {
 		message = err.Error()
 	}
@@ -152,6 +153,7 @@ func (c *conn) writeRowDescription(cols []sql.Column, formats []int16) {
 		c.int32(int32(col.Table))
 		c.int16(col.Attribute)
 		c.int32(int32(col.Type.CatalogOID()))
+		// The type's size is -1, which means variable length, unless the type is a known one.
 		size := int16(-1)
 		if info, ok := row.Info(col.Type.OID); ok {
 			size = int16(info.Len)

@@ -77,6 +77,7 @@ func (c *conn) limitRead(until time.Time) {
 // awaitMessage flushes the responses and waits for the client's next message. It returns an error if the connection must end, because it was
 // terminated or the session's idle timeout has passed. While it waits, it releases the lock c.idle, so that notifications can be sent.
 func (c *conn) awaitMessage(ctx context.Context) error {
+	// The next message has already begun to arrive, so there is no wait, and the responses keep collecting in the buffer.
 	if c.in.Buffered() > 0 {
 		return c.termination.reason()
 	}
@@ -89,6 +90,7 @@ func (c *conn) awaitMessage(ctx context.Context) error {
 		return nil // The caller's next read fails too, and ends the connection.
 	}
 	c.allowNotifications(ctx)
+	// poll may spin briefly until the socket is readable, which lowers the latency. Peek then blocks until a byte arrives or the deadline passes.
 	c.poll()
 	_, err := c.in.Peek(1)
 	c.idle.Lock()

@@ -27,10 +27,12 @@ type poller struct {
 // server's last pollAfter responses, and the process has several cores.
 func (c *conn) poll() {
 	p := &c.poller
+	// The pointer c.watcher serves as the connection's identity. Any other value means that another connection got the previous response.
 	if c.server.lastAnswered.Swap(c.watcher) != c.watcher {
 		p.streak = 0
 	}
 	p.streak++
+	// c.watcher.conn gives access to the socket's file descriptor, and is nil if the connection has none.
 	if p.streak < pollAfter || c.watcher.conn == nil || workers.Cores() < 2 {
 		return
 	}

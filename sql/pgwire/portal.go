@@ -39,6 +39,7 @@ func (c *conn) dropEndedPortals(tag string, own *portal) {
 	if tag != "COMMIT" && tag != "ROLLBACK" && tag != "RELEASE" {
 		return
 	}
+	// left is 0 once the transaction has ended, so all portals go. ROLLBACK TO keeps its savepoint, and drops the portals created after it.
 	left := c.session.Savepoints()
 	for name, p := range c.portals {
 		if p != own && tag != "RELEASE" && p.savepoints >= left {

@@ -49,11 +49,13 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	o := Origin{TLS: c.tlsState, Binding: c.channelBinding}
 	o.Address, _ = netip.ParseAddrPort(c.net.RemoteAddr().String())
 	if gate := c.server.o.Gate; gate != nil {
+		// A secure gate requires TLS, except for a cancel request. The parameters are parsed only to name the user in the audit log.
 		if gate.Secure && c.tlsState == nil && code != codeCancel {
 			params, _, _ := parseParameters(body)
 			gate.Failed(access.Visit{Listener: ListenerName, Name: params["user"], From: o.Address.Addr()}, access.ErrClear)
 			return c.fatal(access.ErrClear)
 		}
+		// Near is true for this machine's own addresses, and for those that are configured as trusted.
 		o.Untrusted = !gate.Near(o.Address.Addr())
 	}
 	other, err := c.server.o.Relay(ctx, o)
@@ -64,6 +66,7 @@ func (c *conn) relay(ctx context.Context, code uint32, body []byte) error {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
+		// The header of the first message has already been consumed, so it is rebuilt: the length, which includes these 8 bytes, and the code.
 		head := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, uint32(len(body)+8)), code)
 		_, _ = other.Write(append(head, body...)) // A write error is ignored, because the copy in the opposite direction fails too.
 		_, _ = c.in.WriteTo(other)

@@ -76,8 +76,10 @@ type login struct {
 func (s *Server) isRetryWithoutTLS(v access.Visit, encrypted bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The name is cut, because it comes from an unauthenticated client and the map keeps it.
 	key := login{v.From, v.Name[:min(len(v.Name), 255)]}
 	if !encrypted {
+		// Without a remembered failure, at is the zero Time, and the result is false.
 		at := s.mu.failedLogins[key]
 		delete(s.mu.failedLogins, key)
 		return time.Since(at) < retryWindow

@@ -44,20 +44,25 @@ func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statem
 	}
 	before := c.rateState
 	c.rateState.begun = true
+	// Resets is true for transaction control, and for statements that discard session state.
 	if rest[0].Resets() {
 		return nil
 	}
 	c.rateState.counted = true
 	rates := gate.Rates(c.role.Name)
+	// A rate of 0 means no limit.
 	if rates.User == 0 && rates.Address == 0 {
 		return nil
 	}
+	// mustRun is true if the statement may be delayed but not refused: it is part of a larger transaction, or the message changes something.
 	mustRun := before.begun || more
+	// Admit calls the function only if a limit is exceeded. If the function returns true, the statement is counted against the client's future rate.
 	exceeded := gate.Admit(ListenerName, c.role.Name, access.AddressOf(c.net.RemoteAddr()), func() bool {
 		mustRun = mustRun || slices.ContainsFunc(rest, func(st sql.Statement) bool { return !c.session.OnlyReads(st) })
 		return mustRun
 	})
 	switch {
+	// Only a transaction's first counted statement waits, because the transaction may hold locks afterwards.
 	case exceeded == nil || before.counted:
 		return nil
 	case !mustRun:
@@ -70,6 +75,7 @@ func (c *conn) applyRateLimit(ctx context.Context, more bool, rest ...sql.Statem
 	if err := c.flush(); err != nil {
 		return connectionError{err}
 	}
+	// Within session.Wait, a cancel request can end the delay. A change of the role's limits ends it too.
 	return c.session.Wait(ctx, rest[0], func(ctx context.Context) {
 		for until := time.Now().Add(exceeded.Wait); time.Now().Before(until) && ctx.Err() == nil && gate.Rates(c.role.Name) == rates; {
 			clock.Sleep(ctx, min(time.Until(until), rateCheckInterval))

@@ -29,6 +29,7 @@ const (
 // startup message. An error means that the connection is over.
 func (c *conn) startup(ctx context.Context) error {
 	c.limitRead(time.Now().Add(c.server.o.StartupTimeout))
+	// A client with sslnegotiation=direct begins with a TLS handshake instead of an SSLRequest.
 	if first, err := c.in.Peek(1); err == nil && first[0] == handshakeRecord {
 		if err := c.encryptDirectly(ctx); err != nil {
 			return err
@@ -51,13 +52,16 @@ func (c *conn) startup(ctx context.Context) error {
 				return err
 			}
 			continue
+		// This node runs no sessions itself, and forwards both startup messages and cancel requests to the node that does.
 		case c.server.o.Relay != nil:
 			return c.relay(ctx, code, body)
 		case code == codeCancel:
+			// The body has the process id and the secret key of the session to cancel. A cancel request gets no response.
 			if len(body) == 8 {
 				c.server.o.Database.Cancel(int32(binary.BigEndian.Uint32(body)), binary.BigEndian.Uint32(body[4:]))
 			}
 			return io.EOF
+		// The code of a StartupMessage is the protocol version, with the major number in its upper 16 bits.
 		case code>>16 != 3:
 			return c.fatal(errs.SQL(codes.ProtocolViolation, "unsupported frontend protocol %d.%d: server supports 3.0", code>>16, code&0xffff))
 		}
@@ -111,6 +115,7 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 	if err != nil {
 		return err
 	}
+	// The client has authenticated, so the startup timeout is lifted.
 	c.limitRead(time.Time{})
 	c.role = role
 	if options := params["options"]; options != "" {

@@ -40,6 +40,7 @@ func (c *conn) encryptDirectly(ctx context.Context) error {
 	if c.server.o.TLS == nil {
 		return io.EOF // the client expects TLS, and could not read an error message
 	}
+	// The read buffer already holds the first bytes of the handshake, so the TLS layer must get those before it reads from the socket.
 	begun, _ := c.in.Peek(c.in.Buffered())
 	if err := c.handshake(ctx, bufferedConn{c.net, io.MultiReader(bytes.NewReader(bytes.Clone(begun)), c.net)}); err != nil {
 		return err
@@ -135,6 +136,7 @@ func pssHash(der []byte) crypto.Hash {
 	var parameters struct {
 		Hash pkix.AlgorithmIdentifier `asn1:"explicit,tag:0"`
 	}
+	// The object identifier is that of RSASSA-PSS.
 	if _, err := asn1.Unmarshal(der, &cert); err != nil || cert.Algorithm.Algorithm.String() != "1.2.840.113549.1.1.10" {
 		return 0
 	}
