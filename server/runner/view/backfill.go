@@ -116,6 +116,7 @@ func (b *Backfill) end() {
 func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, error) {
 	fill, rel := t.Definition.Fill, t.Definition.After
 	isComplete := fill != nil && fill.err == nil && fill.steps > 0 && !fill.outdated
+	// b is nil in a replayed step that writes nothing, and so cannot take over the backfill's rows.
 	if !isComplete || b == nil {
 		return nil, fill.Discard()
 	}
@@ -152,6 +153,7 @@ func (b *Backfill) takeStep(t *Step) {
 		b.view.program.Discard(b.err)
 		b.view.account.Close()
 	}
+	// The waiting statement is told once the backfill has failed or counts as caught up. Later steps get here too, so the send must not block.
 	if b.err != nil || b.task.scheduler.IsNewest(t.Ticks.To) || b.steps > catchUpSteps {
 		select {
 		case b.Ready <- b.err:
@@ -211,6 +213,7 @@ func (b *Backfill) inheritState() error {
 // changes in those ticks, so that view.pending remains the new result minus the stored rows.
 func (b *Backfill) step(t *Step) error {
 	v := b.view
+	// The result is outdated if an input has lost rows without retracting them: all its rows were replaced (restarted), or some expire.
 	for _, in := range t.Inputs {
 		if f := in.filledAt(t); f != nil && f.restarted && slices.Contains(v.inputs, in.Relation) {
 			b.outdated = true
@@ -253,6 +256,8 @@ func (b *Backfill) storeResult() error {
 	if err := b.storeOutput(d); err != nil {
 		return err
 	}
+	// updateAccount reports whether the state of all views fits into memory. If it still does not after the eviction, the backfill fails,
+	// unless the part of its state that cannot be evicted is small (MayExceed).
 	if !v.updateAccount() && v.program.Evictable() > 0 {
 		if err := v.program.Evict(); err != nil {
 			return err
@@ -308,6 +313,7 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 	if v.rel.KeepsRows {
 		return true
 	}
+	// Final stands for emit = 'on_window_close'.
 	hasOrderedRows := v.rel.AppendOnly || v.rel.Final
 	if same != nil && (hasOrderedRows || len(same.Latest().Rel.Columns) != len(v.rel.Columns)) {
 		return true
@@ -328,6 +334,7 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 	if o.preservesHistory(was.Rel, was.compiled, snap) {
 		return true
 	}
+	// This is the last case of the list. A tier is a downsampling view, and a coarser tier keeps the results of its input's expired buckets.
 	mayBeTier := was.Rel.Expires() || was.Rel.Growing()
 	isCoarserTier := func(k *Task) bool { return k.Latest().Program != nil && k.Latest().Program.Keeps(was.Rel.ID) }
 	return mayBeTier && slices.ContainsFunc(o.Neighbours.List(), isCoarserTier)

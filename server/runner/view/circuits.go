@@ -34,6 +34,7 @@ func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 		if err := k.takeResult(ctx, t, b); err != nil || last {
 			return err
 		}
+		// More calls of the circuit follow in this step. In between, state is evicted if memory is short, and the output so far is passed on.
 		k.fitState(true)
 		return k.flushOutput(t)
 	})
@@ -45,6 +46,7 @@ func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 func (k *Task) runQuery(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	if b == nil || !t.isReadable() {
+		// Without a batch, the result cannot be stored, so the state is always given up then. k.open empties the circuit.
 		if b == nil || t.hasRows(v) || v.program.ChangesWithClock {
 			k.open(v.rel)
 		}
@@ -78,6 +80,7 @@ func (k *Task) takeResult(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	v.out = delta.Delta{}
 	if v.stepErr != nil {
 		t.watermarkRuns = nil
+		// If the step ran out of memory only because it merged several appends, the view is computed again instead of being stopped.
 		if k.recoverFromMerge(t) {
 			d.Release()
 			return nil
@@ -143,6 +146,7 @@ func (k *Task) write(ctx context.Context, d delta.Delta, t *Step, b *viewstore.B
 		d.Release()
 		return nil
 	}
+	// t.output holds one delta for each relation, so an earlier delta of the view must be flushed before d takes its place.
 	if t.output[v.rel.ID].Len() > 0 {
 		if err := k.flushOutput(t); err != nil {
 			return err
@@ -170,6 +174,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	if t.Version != nil {
 		v.awaitParts(t.Version.Value)
 	}
+	// A step that applies a definition (isDefinedIn) computes the state even in a replay. If its rows are already stored, refill writes none.
 	switch {
 	case v.phase != empty:
 	case b != nil && (t.isReadable() || k.isDefinedIn(t)):
@@ -183,6 +188,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	if pending != nil && err == nil {
 		err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emit(ctx, piece, last, t, b) })
 	}
+	// ErrSuperseded means that the view is being dropped or replaced. It stops only this view, whereas any other error here stops all views.
 	if errors.Is(err, watchdog.ErrSuperseded) {
 		return k.fail(ctx, err)
 	}

@@ -32,6 +32,7 @@ func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error
 	}
 	at, self := t.Version.Value, k.v.rel.ID
 	r := viewstore.ReadingOf(at)
+	// In a replay, the tables may be past the step's end and be read through undo records (Undone). The other stores may be past it too (Ahead).
 	r.Undone, r.Ahead = t.To.Less(k.o.TablesAt), t.Frame.Past
 	r.RowsOf = func(id delta.RelationID) heap.Reader {
 		if id == self {
@@ -53,9 +54,11 @@ func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error
 // batch is valid only during the call. This is the only place where a view is computed from its inputs: backfills, recovery and
 // verification all use it.
 func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
+	// The expected number of input rows lets the view's status show the progress.
 	for _, id := range v.program.Unread() {
 		v.stats.total.Add(v.o.estimateRows(from, id))
 	}
+	// The computation reports every row on which the query fails (every fault) again, so its faults replace the buffered and the stored ones.
 	v.faults.close()
 	v.reading = from
 	v.faults.replacesStored = true

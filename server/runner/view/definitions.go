@@ -55,6 +55,7 @@ func findCandidates(earlier []*catalog.Relation, view delta.RelationID) (lists [
 // freeName returns a catalog in which the outdated definition r can be restored under its old name. If another relation in snap has taken
 // that name, the result is a copy of snap in which the other relation is renamed. Otherwise it is snap.
 func freeName(snap *catalog.Snapshot, r *catalog.Relation) (*catalog.Snapshot, error) {
+	// A definition whose Database is 0 belongs to the default database, catalog.DatabaseID.
 	other, taken := snap.In(max(r.Database, catalog.DatabaseID)).Lookup(r.Schema, r.Name)
 	if !taken || other.ID == r.ID {
 		return snap, nil

@@ -46,6 +46,7 @@ func (o *Env) circuitSizes() circuit.Sizes {
 // withOverflow returns a context under which a step moves output that is too large for memory to v.pending, which can spill to disk. That
 // output is emitted in pieces at the end of the step.
 func (v *view) withOverflow(ctx context.Context) context.Context {
+	// size is the output that has overflowed so far, and held is how much output the step may keep in memory.
 	size, held := limit.Bytes(0), 2*v.o.circuitPiece()
 	if pool := v.o.Memory; pool != nil && v.o.Sizes.Piece == 0 {
 		held = max(held, (pool.Size-pool.Used())/outputShare)
@@ -64,6 +65,7 @@ func (v *view) withOverflow(ctx context.Context) context.Context {
 		}
 		if v.pending == nil {
 			v.pending = v.newDifference()
+			// The buffer sorts its rows by key, unless Ordered makes it keep the order in which the circuit has emitted them.
 			v.pending.Ordered = v.rel.AppendOnly && (v.rel.Final || v.hasOrderedReader || !v.program.Interleaved)
 		}
 		return v.pending.AddResult(delta.Delta{Rows: b.Rows, Weights: b.Weights})

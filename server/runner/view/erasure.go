@@ -23,6 +23,7 @@ func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	if old == nil || !old.needsStepTo(t.To) || v.phase != empty {
 		return
 	}
+	// The erasure itself raises the definition's Generation, so the definitions are compared without that field.
 	sameGeneration := *v.rel
 	sameGeneration.Generation = old.rel.Generation
 	if !old.hasSameRowsAs(&sameGeneration) || old.isIrreplaceable() || t.hasRows(v) || k.o.hasFaults(v.rel.ID) {
@@ -37,6 +38,7 @@ func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	}
 	k.stopIfPanicked(errs.Guard(func() error {
 		v.program.InheritUnerased(old.program, func(stream *catalog.Relation, key row.Value) bool {
+			// Digest takes a row but reads only its key column, so the other columns stay empty.
 			event := make(row.Row, stream.Events.Key+1)
 			event[stream.Events.Key] = key
 			return erased[rows.Digest(stream, event)]

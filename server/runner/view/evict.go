@@ -100,6 +100,7 @@ func (v *view) newDisk(files []string) circuit.Disk {
 	d := circuit.Disk{Least: pool / minEvictionShare, Large: pool / largeShare, Evicting: func() func() { return v.watchedStep.Pause() }}
 	d.NewTally = func() circuit.Tally { return v.temporarySpace().NewTally() }
 	d.LargeGroup = o.circuitPiece()
+	// EvictAlways is a setting for tests, which evicts even the smallest state after every step.
 	if o.EvictAlways {
 		d.Least, d.Large, d.Always = 0, cmp.Or(o.Sizes.Piece, d.Large), true
 	}
@@ -220,6 +221,7 @@ func (v *view) evictableBytes() limit.Bytes {
 	if !v.isRunning() || v.role != serving {
 		return 0
 	}
+	// An eviction also commits the writes that an existing store has buffered (Deferred), so their memory counts too.
 	if v.store != nil {
 		if sum := v.program.Movable() + v.store.Deferred(); sum >= v.o.Memory.Limit()/minEvictionShare {
 			return sum

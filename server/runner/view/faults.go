@@ -60,6 +60,7 @@ func (v *view) noteFault(f processors.Fault) error {
 // unknown is true if the circuit has retracted a fault that was never stored.
 func (v *view) writeFaults(b *viewstore.Batch) (unknown bool, err error) {
 	if v.faults.replacesStored {
+		// The faults of the view's indexes stay, because the circuit does not report them.
 		err = viewstore.RemoveFaults(b, v.rel.ID, func(key []byte) bool { return key[0] != byte(version.IndexFault) })
 	}
 	negative := 0 // the number of faults whose count this call has made negative
@@ -114,6 +115,7 @@ func (k *Task) expireFaults(t *Step, b *viewstore.Batch) error {
 	isSkipped := func(key []byte) bool { return key[0] == byte(version.RowFault) }
 	return viewstore.VisitFaults(b, id, isSkipped, func(key []byte, f version.Fault) error {
 		isResult := ofResults[int(version.FaultSource(key))]
+		// f.Seen is the fault's date, or 0 if it has none yet.
 		if f.Seen > until {
 			return nil
 		}
@@ -181,6 +183,7 @@ func (k *Task) mayChangeFailure(t *Step) bool {
 // because the view's query, or that of one of its inputs, has failed on a row.
 func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 	v := k.v
+	// own is set if the step may have changed whether the view's own faults make it unreadable.
 	own := t.Definition != nil || b.ChangesFaults
 	if !own && !k.mayChangeFailure(t) {
 		return nil
@@ -191,6 +194,7 @@ func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 	}
 	now := version.Failing{Own: before.Own}
 	if own {
+		// One fault is enough to decide, because the keys begin with the class, and the only class that can be skipped (RowFault) sorts last.
 		first, err := version.Faults(b, v.rel.ID, 1)
 		if err != nil {
 			return err

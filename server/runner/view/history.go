@@ -70,13 +70,18 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	if v.fillReason == stateLost {
 		keepsClosedWindows = !v.program.MayRetract(catalog.CurrentMapping)
 	}
+	// A Final view has emit = 'on_window_close'. A Staged view merges the shards' partial results. KeepsRows marks a view that must keep the
+	// rows of an earlier query.
 	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
 	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosedWindows && hasRows)
+	// If no stored row must be kept, the whole result is computed and compared with the stored rows. lacksExpired then adds a warning to the
+	// view's status if that computation replaces rows which may have included expired input.
 	if !hasClosedWindows && !k.hasResultsOfExpiredInput(from) {
 		replacesStoredRows := v.fillReason == stateLost && hasRows
 		v.lacksExpired = replacesStoredRows && !v.rel.DefinedByPast() && v.dependsOnPast(k.catalog) && v.program.LacksInput(from.Expiry)
 		return v.compare(ctx, from)
 	}
+	// Some stored rows must be kept. If the query's form does not allow a circuit to continue from them, the view can go on only if it has none.
 	if !v.program.Continuable() {
 		if hasRows {
 			return ErrStateLost
@@ -128,6 +133,7 @@ func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
 // beginContinuing prepares the view's empty circuit to take over stored rows that cannot be computed again. The caller then passes each
 // stored row to Program.Keep, and calls computeRest.
 func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
+	// gap is the time up to which the stored rows may lack input, or zero if they lack none.
 	var gap time.Time
 	v.mayLackInput = v.mayLackInput || v.mayMissInput(t)
 	if v.mayLackInput {

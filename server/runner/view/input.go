@@ -37,6 +37,7 @@ func (t *Step) findChanged(v *view) (list []changedInput) {
 			continue
 		}
 		size := changes.SizeOf(chunks)
+		// A chunk with Part set is one of several into which a large change was divided.
 		parts := slices.ContainsFunc(chunks, func(c *changes.Chunk) bool { return c.Part })
 		// The scheduler limits the size of the ticks that one step merges, but an input view may turn them into much more output. Such output
 		// counts as large too, unless this view's result depends on the order in which changes arrive.
@@ -63,6 +64,8 @@ func (k *Task) hasNoInput(t *Step, v *view) (bool, error) {
 		if err != nil {
 			return false, err
 		}
+		// The circuit must run if it takes all rows (not routed), if the filter selects a row, or if the chunks have a further delta, such as
+		// watermarks.
 		if rows, routed := k.o.routes.selectRows(j, v.program, selection); !routed || len(rows) > 0 || len(j.Deltas) > 1 {
 			return false, nil
 		}
@@ -79,6 +82,7 @@ func (t *Step) moment(to delta.Position) ivm.Moment {
 	} else if slices.ContainsFunc(t.Inputs, func(in Input) bool { return in.Relation == Arrivals }) {
 		m.Appends = changes.JoinArrivals(t.task.o.Changes.Range(Arrivals, t.Ticks.From, t.Ticks.To))
 	}
+	// The start of a pause in expiration is read only once, so that all calls of the circuit in this step see the same value.
 	if !t.knowsExpiryPause {
 		t.expiryPausedAt, t.knowsExpiryPause = t.task.o.Log.History().RetentionSuspendedSince(), true
 	}
@@ -122,10 +126,12 @@ func (t *Step) feed(ctx context.Context, v *view, afterPart func(last bool) erro
 		return errNotRunning
 	}
 	err := t.feedExpiry(v, len(inputs) > 0, run)
+	// The rows that have been emitted so far only retract expired time buckets. saveGapStart tells them from the results of the step's input.
 	t.expiredRows = t.emittedRows
 	if err != nil {
 		return unlessStopped(err)
 	}
+	// part feeds a chunk that precedes the step's last call. It leaves the circuit at t.From, because only the last call advances the Position.
 	part := func(deltas changes.Deltas) error {
 		v.holdOutput()
 		return run(deltas, t.From, t.moment(t.From))

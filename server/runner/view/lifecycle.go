@@ -87,6 +87,7 @@ func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view
 // reset frees the view's state and makes v a view of the definition rel that has no circuit yet.
 func (v *view) reset(o *Env, rel *catalog.Relation) {
 	v.release()
+	// keepsHistory and hasOrderedReader depend on the catalog and not on the circuit, so they are carried over.
 	*v = view{task: v.task, o: o, rel: rel, schema: rel.RowSchema(), stats: &stepStats{}, keepsHistory: v.keepsHistory, hasOrderedReader: v.hasOrderedReader,
 		account: limit.Account{Pool: o.Memory, Spared: v.keepsHistory}}
 }

@@ -70,6 +70,7 @@ func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 		// then be ahead of the tick, and may have removed expired rows that the other members still read.
 		return from.Ahead && v.program.LacksInput(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
+	// This member computes the view alone, and gets the same rows as the others only if they follow from the input that is still stored.
 	return v.hasFixedRows() || v.program.LacksInput(from.Expiry) || v.readsExpiringTier(k.catalog)
 }
 
@@ -116,6 +117,7 @@ func (k *Task) retryLater(cause error) {
 		return
 	}
 	now := k.o.Clock.Now()
+	// The backoff starts over at the first stop, and if the last scheduled attempt was long ago.
 	if now.Sub(k.retry.at) > lastRetry {
 		k.retry.backoff = clock.Backoff{First: firstRetry, Longest: lastRetry}
 	}

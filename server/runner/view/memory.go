@@ -81,6 +81,7 @@ func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
 	case ended:
 		return true
 	case v.role != serving:
+		// If other steps were working and none ended in time, later shortages do not wait again.
 		v.gaveUpOnMemory = !isLast
 		return false
 	}
@@ -97,7 +98,8 @@ func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
 // for memory. Those steps would otherwise get their memory only when this step fails.
 func (v *view) tryExceedPool(isLast bool) bool {
 	a := &v.account
-	// room is the part of the pool that the state of all views leaves for working memory.
+	// room is the part of the pool that is left for working memory: the pool's size minus the state of all views, which counts only up to
+	// MaxState. Excess is negative while that state is below MaxState.
 	room := a.Pool.Size - a.Pool.MaxState() - min(a.Pool.Excess(), 0)
 	if a.Spared || a.Work() >= room {
 		return false

@@ -68,6 +68,7 @@ func (k *Task) findGapStart(t *Step, from *viewstore.Reading) (after log.Positio
 	if found || err != nil {
 		return after, found, err
 	}
+	// No Position is stored. A view that has lost its state then lacks the input from the start of this step on, and any other view lacks none.
 	return t.From, v.fillReason == stateLost, nil
 }
 

@@ -79,6 +79,8 @@ func (k *Task) reportResult(t *Step) error {
 	isReplayed := !k.o.ReplayEnd.Less(t.To)
 	t.Timed = k.IsTimed() || isReplayed
 	t.State = k.describeState(o, t.Frame.Moment.Now)
+	// Quiet is how long the scheduler may omit the ticks without rows for the view. It stays 0 in a replay, and for a view that merges the
+	// shards' results (Staged) or reports its event time to other shards.
 	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.exportsEventTime() && !isReplayed {
 		t.Quiet = v.program.Quiet(t.Frame.Moment.Now)
 	}
@@ -125,6 +127,8 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 			}
 		}
 	}
+	// Queries may still read a view that is not maintained if its rows may exist nowhere else, or if it is merely out of date because of an
+	// input whose rows are readable too.
 	if o.Broken != nil && o.Broken != errNotComputed && v.stopCause != ErrWithoutViews {
 		mayBeOnlyCopy := k.preservesHistory(v) || v.rel.KeepsRows
 		isOnlyStale := v.stopCause == nil && !hidden
@@ -168,6 +172,7 @@ func (k *Task) addToVersion(t *Step) error {
 	if _, missing := to.Missing[rel.ID]; !missing {
 		return nil
 	}
+	// The snapshot's own stores may predate a write of the view or, in a replay, be ahead of the step. The view then gets snapshots of its own.
 	var own version.Stores
 	if t.Wrote || t.HasWritten || !k.o.ReplayEnd.Less(t.To) {
 		rows, columns, err := k.rows.Snapshot(t.To, to)
@@ -177,6 +182,7 @@ func (k *Task) addToVersion(t *Step) error {
 		own = version.StoresOf(rows, columns)
 	}
 	to.Add(rel.ID, t.State, own)
+	// The view's columnar copy (its mirror) follows the stored rows, so queries get it only if those rows are not ahead of the step.
 	if !k.o.WithoutViews && !t.To.Less(k.o.Views.PositionOf(rel.ID)) {
 		k.rows.Resume()
 		k.o.Store.AddMirror(rel.ID, to)
@@ -197,6 +203,8 @@ func (k *Task) isUncomputed(at delta.Position) (bool, error) {
 	if !k.v.isEmpty() || !k.o.MayFollow() || at != k.o.ReplayEnd {
 		return false, nil
 	}
+	// Only a cluster member can rely on its stored rows, and only if its store has marked the Position as readable and has not recorded that
+	// this view was out of date there.
 	m, found, err := k.o.Views.Marked(at)
 	if !k.o.Replicated || !found || err != nil {
 		return true, err

@@ -43,9 +43,11 @@ func (k *Task) SettleStart(t *Step) (err error) {
 	t.State = k.describeState(t.Outcome, t.Frame.Moment.Now)
 	k.noteMemory()
 	k.Describe()
+	// After a shard split, the rows stay unpublished until the first step has committed their division (splitBatch).
 	if k.splitBatch != nil {
 		return nil
 	}
+	// A possible replica with nothing to replay serves queries before any step, so its saved columnar copy is brought up to date here.
 	if t.To == k.o.ReplayEnd && k.o.MayFollow() {
 		k.rows.Resume()
 	}
@@ -75,6 +77,7 @@ func (k *Task) NeedsTick(now time.Time, isPauseOver bool, others ivm.Running) bo
 	case k.hasUnreportedStop || k.isRetryDue(now):
 		return true
 	}
+	// The scheduler holds its mutex during this call, so the circuit must not wait for the disk.
 	v.mustNotWait = true
 	defer func() { v.mustNotWait = false }()
 	if v.stopCause != nil {

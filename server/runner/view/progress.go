@@ -34,6 +34,7 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
 	}
+	// The state was computed from the inputs in this step, so the progress that the previous circuit has stored no longer applies.
 	if v.computedAt == t.To {
 		if err := viewstore.ResetProgress(b, id); err != nil {
 			return err
@@ -66,6 +67,7 @@ func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 		return err
 	}
 	p, err := viewstore.ReadTimes(b, k.v.rel.ID, currentProgress)
+	// p is nil if the view stores no watermarks, and Interrupted is set if an earlier step has already recorded the stop.
 	if p == nil || p.Interrupted {
 		return err
 	}
@@ -93,6 +95,8 @@ func (k *Task) handOverProgress(t *Step, old *view, b *viewstore.Batch) error {
 	if old.isRunning() && old.program.Resumable() {
 		p = &viewstore.Progress{Progress: ivm.Progress{Times: old.program.Times()}}
 	}
+	// wasExact is the case in which an earlier release lost no events: the new query maps each event by itself and follows no event time, and
+	// the old view was running and had no failing rows to correct.
 	mapsRowByRow := v.stopCause == nil && v.program.Stateless && len(v.rel.EventTimes) == 0
 	wasExact := mapsRowByRow && old.isRunning() && !v.hadFaults
 	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
@@ -122,6 +126,7 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		return nil, nil
 	}
 	isLegacy := v.rel.Semantics < catalog.WatermarkSemantics
+	// A view that an earlier release has defined resumes only after a loss of state, or in a step that applies a definition of its own.
 	if isLegacy && v.fillReason != stateLost && t.Definition == nil {
 		return nil, nil
 	}
@@ -135,6 +140,7 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 	if p == nil {
 		return nil, err
 	}
+	// No stop is recorded, so the view was running up to the start of this step. Beyond counts the rows that it has emitted since.
 	if p.At.IsZero() {
 		p.Interrupted, p.Beyond = true, t.emittedRows
 		k.stopAt(p, t, v.rel)
@@ -186,6 +192,7 @@ func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	if v.fillReason != stateLost || r.Redefined || r.lost || t.lostState {
 		return false
 	}
+	// The failures are known if there were none, or if each has the id of its event. Those that cannot be repaired count under the zero EventID.
 	knowsFaults := !r.Failing || len(r.Failed) > 0 && r.Failed[ivm.EventID{}] == 0
 	return v.rel.Final || len(v.rel.EventTimes) > 0 && knowsFaults
 }

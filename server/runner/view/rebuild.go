@@ -54,6 +54,8 @@ func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	}
 	k.makeRoom()
 	err := viewstore.ReadPast(&k.o.Options, k.catalog, saved.at, saved.now, func(from *viewstore.Reading) error {
+		// Repeats says that the same query has stored the progress at this Position, so the computation only rebuilds the state. Its rows are
+		// already stored, and are discarded below. A replicated node must fail unless the state is exactly the former one.
 		r := ivm.Resumption{Progress: p.Progress, Repeats: true, Expiry: from.Expiry}
 		if k.o.Replicated {
 			r.IfInexact = errDiverges

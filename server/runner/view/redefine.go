@@ -21,6 +21,7 @@ func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error 
 	if old == nil {
 		return k.start(ctx, t, nil, b)
 	}
+	// A change that leaves the rows as they are, such as a new name or index, keeps the circuit and needs no backfill.
 	if before := old.rel; d.After != nil && old.stopCause == nil && old.hasSameRowsAs(d.After) {
 		old.rel = d.After
 		k.noteCompiled()
@@ -31,6 +32,7 @@ func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error 
 	}
 	old.release()
 	k.o.routes.remove(old.program)
+	// The view is dropped, or replaced under a new id. b is nil in a replay of a step whose writes are already stored.
 	if old.rel.ID != d.ID() && b != nil {
 		k.dropped = append(k.dropped, k.rows)
 		if err := k.rows.Drop(b); err != nil {
@@ -48,6 +50,7 @@ func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error 
 // start gives the task a view for the step's definition. old is the view that it replaces, or nil.
 func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch) error {
 	rel := t.Definition.After
+	// before is the previous definition of the same stored rows, and stays nil if the id is new.
 	var before *catalog.Relation
 	if old != nil && old.rel.ID == rel.ID {
 		before = old.rel
@@ -72,6 +75,8 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if err := k.rows.Define(ctx, b, before, rel); err != nil {
 		return err
 	}
+	// Without a backfill, the circuit is empty and is computed later. These fields tell that computation which stored rows it must keep. A view
+	// with emit = 'on_window_close' (Final) keeps its closed windows, and any view inherits the rows that cannot be computed again.
 	if !adopted {
 		v.fillReason, v.definedAt = k.findFillReason(rel, old, t), t.To
 		v.keepsClosedWindows = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
@@ -84,11 +89,13 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 			}
 		}
 	}
+	// If the definition is new or may give other rows, all members of a cluster compute the view at this Position.
 	if old == nil || !old.hasSameRowsAs(rel) {
 		v.sharedFillAt = t.To
 	}
 	k.inheritUnerased(old, t, b)
 	k.noteComputed(t)
+	// A replacement that is yet to be computed must learn how much input the old view has processed.
 	if adopted || old == nil || b == nil {
 		return nil
 	}
@@ -131,6 +138,7 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
 	retries := readable && k.isRetryDue(k.o.Clock.Now())
+	// In a replay, an input view without a running circuit may be unable to supply its changes (readsUnrecorded).
 	lacksChanges := !readable && v.needsStepTo(t.To) && t.readsUnrecorded(v)
 	if retries || lacksChanges || k.losesInputRows(t) {
 		k.open(v.rel)

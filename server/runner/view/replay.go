@@ -25,6 +25,7 @@ func (t *Step) readsUnrecorded(v *view) bool {
 // emitStoredChanges passes a view's changes to the views that read it, in a replayed step in which its circuit is not running. It reads the
 // changes from the view's stored rows, which already include the step.
 func (k *Task) emitStoredChanges(t *Step) error {
+	// The circuit may have emitted some output before it failed in this step. The stored changes replace that output.
 	t.output = nil
 	k.o.Changes.Revoke(k.v.rel.ID, t.Ticks.To)
 	// The views that read an append-only view must be computed again if this step replaced all its rows (Rows.Restart). The store records
@@ -121,6 +122,7 @@ func (k *Task) agreesWithStored(ctx context.Context, t *Step, from *viewstore.Re
 		result := viewstore.NewSequence(&k.o.Options, v.rel, v.temporarySpace())
 		defer result.Close()
 		replace, err := k.computeStream(ctx, t, from, result)
+		// A view that has resumed from its stored watermarks (resumedFrom) counts as agreeing, here and below, whatever the comparison shows.
 		return t.resumedFrom != nil || !replace && result.IsStored(), err
 	}
 	defer func() {

@@ -31,12 +31,14 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		return err
 	}
 	defer k.noteMemory()
+	// If the state file cannot be loaded, rebuild computes the state from these watermarks.
 	k.saved = savedProgress{saved.Position(), saved.Time(), saved.Progress(v.rel.ID)}
 	read := func() error {
 		return saved.Read(v.rel.ID, v.program, func(s checkpoint.State) error {
 			return v.load(s, k.reserve(limit.Bytes(s.Size)))
 		})
 	}
+	// The attempts below may replace the program, so it is unregistered from the routing of input rows, and the final one is registered at the end.
 	k.o.routes.remove(v.program)
 	err := read()
 	for _, earlier := range findCandidates(saved.Definitions(v.rel.ID), v.rel.ID) {
@@ -101,6 +103,7 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 		}
 		return v.program.UseDisk(d, len(s.Store) > 0)
 	})
+	// Evicting has changed the state, so the next checkpoint must not reuse the file that was just loaded.
 	if d.EvictsRestored {
 		v.stateVersion++
 	}

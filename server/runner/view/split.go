@@ -58,9 +58,11 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 	}
 	for _, k := range o.Neighbours.List() {
 		v := k.v
+		// The task runs a backfill, whose view is not in the catalog yet.
 		if k.Fill != nil {
 			continue
 		}
+		// Spread is nil for a view that is not sharded.
 		if v.rel.Spread == nil || followsFromStoredInputs(v, from) {
 			inheritances[v.rel.ID] = computeAgain
 			continue
@@ -164,6 +166,7 @@ type Division struct {
 // BeginDivision removes the events of other shards from the streams of a new shard, and returns the Division with which the caller then
 // divides each view. The given Reading has the catalog, the time and the tables of the shard that was split.
 func (o *Env) BeginDivision(ctx context.Context, from viewstore.Reading, to log.Position) (*Division, error) {
+	// A view that has already been divided is read through its uncommitted batch, so that the views over it see only this shard's rows.
 	from.RowsOf = func(id delta.RelationID) heap.Reader {
 		if k := o.Neighbours.Find(id); k != nil && k.splitBatch != nil {
 			return k.splitBatch
@@ -195,6 +198,7 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 		return err
 	}
 	k.splitBatch = &viewstore.Batch{Batch: b, At: d.from.At, Arrival: d.from.Now.UnixMicro()}
+	// Every new shard has inherited the count of late rows, and only the heir keeps it.
 	if v.stopCause == nil && !d.o.Split.Heir(d.o.Shard) {
 		v.program.ForgetLate()
 	}
@@ -204,6 +208,7 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	if err := d.writePending(ctx, k); err != nil {
 		return err
 	}
+	// Clearing classifiedCatalog makes the next call of classify apply restrictInherited to the view's current circuit.
 	k.changedAt, v.classifiedCatalog = d.to, nil
 	v.stateVersion++
 	k.fitState(true)
@@ -222,17 +227,23 @@ func (d *Division) divideRows(ctx context.Context, k *Task, t *Step) error {
 	switch {
 	case d.keepsAll(v):
 		return nil
+	// A view whose rows can change, and whose state this shard does not keep, is computed again. compare leaves the difference in v.pending.
 	case how != byKey && !v.rel.AppendOnly:
 		return d.compute(ctx, k, t, func(from *viewstore.Reading) error { return v.compare(ctx, from) })
 	}
-	// If the rows have the shard key as a column, each stays in the shard of its key. Any other append-only view is computed again.
+	// Two kinds of view remain: those that keep their whole state (byKey), and append-only views that do not. By default keep is nil, so
+	// Filter removes all stored rows, and the computation at the end writes the new rows through store.
 	var keep func(arrow.Record, int) bool
 	store := func(change delta.Delta) error { return k.rows.Write(ctx, k.splitBatch, change) }
+	// If the view is running and has the shard key as a column, as every byKey view does, Filter keeps this shard's rows instead. The
+	// computation then only rebuilds the state, and its rows are discarded, because they are already stored.
 	if v.rel.Spread.Partitions > 0 && v.isRunning() {
 		keep = d.o.ownsRow(v.rel)
 		store = func(delta.Delta) error { return nil }
 	}
 	err := k.rows.Filter(ctx, k.splitBatch, keep, func(removed delta.Delta) error { return d.passToReaders(ctx, removed) })
+	// Two cases need no computation. A byKey view goes on with its inherited state. A stateless view that has kept its rows has no state to
+	// rebuild.
 	if err != nil || how == byKey || keep != nil && v.program.Stateless {
 		return err
 	}
@@ -249,9 +260,11 @@ func (d *Division) compute(ctx context.Context, k *Task, t *Step, fill func(*vie
 		return nil
 	}
 	from.WithoutEvents = d.inheritances[v.rel.ID] == toHeir
+	// The new circuit cannot derive its watermarks if it reads no events, or if they combine the event times of all shards (SharedTime).
 	if from.WithoutEvents || wasRunning && v.rel.SharedTime {
 		v.program.TakeWatermarks(inherited)
 	}
+	// prepareFill reads only the watermarks of the input views from its snapshot, so a Version with just their States is enough.
 	states := map[delta.RelationID]*version.State{}
 	for _, other := range d.o.Neighbours.List() {
 		if other.v.state != nil {
@@ -294,6 +307,7 @@ func (d *Division) passToReaders(ctx context.Context, change delta.Delta) error 
 		if reader.pending == nil {
 			reader.pending = reader.newDifference()
 		}
+		// The step is Partial and ends at the Position of the split, so the reader processes the change without advancing.
 		reader.step(ctx, changes.Deltas{change.Relation: change}, d.from.At, ivm.Moment{Now: d.from.Now, Partial: true, Replicated: true})
 		if reader.stepErr != nil {
 			return reader.stepErr

@@ -108,6 +108,7 @@ func (k *Task) Describe() {
 		d.Backfilling, d.Broken = v.isEmpty(), v.stopCause
 		d.samples, d.now = v.stats.samples, v.takeSample(k.o.Clock.Now())
 	}
+	// The sample has nodes only if the view is running and is not a backfill.
 	if d.now.nodes != nil {
 		d.Watermark, d.Late, d.Closing = v.program.Watermark()
 		d.Lateness = v.program.Lateness()

@@ -25,8 +25,8 @@ type recordedStop struct {
 	belowVersion uint64
 }
 
-// FindStop returns the last Position whose input a stopped view has processed, for catalog.Record.StoppedAfter. It returns zero unless
-// the view has stopped and can resume from its stored rows. Any goroutine may call it.
+// FindStop returns the last Position whose input a stopped view has processed, for catalog.Record.StoppedAfter. It returns zero on a
+// replicated node, and unless the view has stopped and can resume from its stored rows. Any goroutine may call it.
 func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 	// The task must confirm the stop, because the stored mark of an interruption does not prove it. That mark is still there while a view
 	// resumes, and such a view may process its missed events before the replacement commits.
@@ -39,6 +39,7 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 		return log.Position{}, err
 	}
 	defer func() { _ = snap.Close() }()
+	// A view with aggregates stores the Position as its gap start (missed.go). A view that only adds rows stores it with its watermarks.
 	if after, found, err := viewstore.ReadGapStart(snap, id); found && k.Latest().readable || err != nil {
 		return after, err
 	}
@@ -64,6 +65,7 @@ func (o *Env) ReadStops() (ends []log.Position, _ error) {
 				continue
 			}
 			id, stop := r.ID, recordedStop{r.StoppedAfter, r.Version}
+			// If the replacement has a new id, the stop belongs to the old id, and applies to every version of that definition.
 			if r.Relation.Replaces != 0 {
 				id, stop.belowVersion = r.Relation.Replaces, math.MaxUint64
 			}

@@ -64,6 +64,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	if err != nil {
 		return false, err
 	}
+	// incomplete means that the column store has lost some of the view's rows, and lacksInput that input rows have expired.
 	incomplete := k.rows.IsIncomplete()
 	lacksInput := v.program.LacksInput(from.Expiry)
 	hasExpiredRows := h.First > 0 && v.rel.Expires()
@@ -95,6 +96,8 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 		// matched against the result in order not to be appended twice.
 		_, err := result.Match(ctx, from, h.Next-h.First-progress.Beyond)
 		return false, err
+	// A view with emit = 'on_window_close' that has never had a row resumes too, if no input is lost and it has stored a watermark for each
+	// of its event times. With empty set, the results of the earlier events are emitted instead of discarded.
 	case progress != nil && !progress.lost && isFinalWithoutRows && v.program.IsCoveredBy(progress.Progress.Progress):
 		progress.empty = true
 		return false, k.resume(ctx, t, from, progress, result.Add)
@@ -107,6 +110,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	if err := v.compute(ctx, from, result.Add); err != nil {
 		return false, err
 	}
+	// others is true if some stored rows are not in the computed result.
 	others, err := result.Match(ctx, from, 0)
 	if v.fillReason == stateLost {
 		// Stored rows that were not computed again are kept if input has expired, because they may have come from that input.

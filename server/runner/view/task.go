@@ -109,6 +109,7 @@ func (k *Task) advance(ctx context.Context, t *Step) (err error) {
 	if k.interruption != nil {
 		return k.interruption
 	}
+	// writes is false if the view's stored rows already include the step, as in a replay, and under --without-views.
 	writes := !k.o.WithoutViews && k.o.Views.PositionOf(k.RelationAfter(t)).Less(t.To)
 	if writes && k.v != nil {
 		k.rows.Resume()
@@ -151,6 +152,7 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	if mayChangePhase := k.isReopenedBy(t) || k.mayChangeFailure(t); mayChangePhase {
 		return false, nil
 	}
+	// The step must write if the reason why the stored rows are out of date has changed, so that noteGap records it.
 	if writes && k.findGap(t) != k.openGap() {
 		return false, nil
 	}
@@ -168,6 +170,7 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	if idle, err := k.hasNoInput(t, v); !idle || err != nil {
 		return false, err
 	}
+	// The step has no rows for the view. skip still refuses if the step's time alone may change the result.
 	k.linkFinerTiers(t, v)
 	m := t.moment(t.To)
 	return v.skip(&m, t.To), nil
@@ -224,6 +227,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 
 // findGap returns why the view's stored rows are out of date at the end of a step, or 0 if they are up to date.
 func (k *Task) findGap(t *Step) (gap heap.Cause) {
+	// Lost means that the view is not maintained and has no state. Passed means that it only skips Positions, and is computed at a later one.
 	switch v := k.v; {
 	case v.stopCause != nil:
 		return heap.Lost
@@ -258,6 +262,7 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 		k.stopView(errDiverges)
 	}
 	id, gap := k.v.rel.ID, k.findGap(t)
+	// u is the open interval, or else one that begins with this step. A step over several ticks has skipped (Passed) the Positions between them.
 	u := heap.Unknown{After: t.From}
 	if k.gapInterval != nil {
 		u = *k.gapInterval
@@ -268,6 +273,7 @@ func (k *Task) noteGap(t *Step, b *viewstore.Batch) error {
 	if t.lostState {
 		u.Cause = heap.Lost
 	}
+	// The cases are, in order: an interval begins or gets a worse cause, the open interval ends, and an interval lies within this step.
 	switch {
 	case gap != 0 && (k.gapInterval == nil || u != *k.gapInterval):
 		k.gapInterval = &u

@@ -34,10 +34,12 @@ func (o *Env) Verify(ctx context.Context, at *version.Version, rel *catalog.Rela
 			return 0, 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot be computed again: it keeps what expires from %q", rel.Name, in.Name)
 		}
 	}
+	// The computation must end at the running view's watermarks, so that it closes the same windows.
 	v.program.PinWatermarks(at.View(rel.ID).Watermarks)
 	if err := v.compare(ctx, viewstore.ReadingOf(at)); err != nil {
 		return 0, 0, err
 	}
+	// The differing rows are summed again after rounding to floatDigits, so that rows which differ only by a rounding error cancel out.
 	unequal := o.Spill.NewTally()
 	defer unequal.Close()
 	err = v.pending.ForEach(func(_ []byte, one row.Row, weight int64) error {

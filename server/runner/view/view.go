@@ -140,6 +140,7 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	}
 	// The estimate of working memory decays in a skipped step, as it does in updateAccount after any other step.
 	v.recentWorkMemory /= 2
+	// A view that depends on the time, as through now(), has a new state even without rows.
 	if v.program.Clocked() {
 		v.stateVersion++
 	}
@@ -154,6 +155,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		// m.Shared marks a step that all members of a cluster take. It is cleared for the steps of a backfill and for the step that applies the
 		// view's definition, because a member that has run no backfill does not take those steps.
 		m.Shared = m.Shared && !m.Ahead && v.sharedFillAt != to
+		// For the same steps, an event on which the query fails is not kept for a corrected query.
 		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.sharedFillAt != to
 		v.program.At(m, v.rel.Timing)
 		v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), deltas, to)
@@ -163,6 +165,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 	if v.stepErr != nil {
 		return
 	}
+	// The peak also covers the encoding of the output for the key-value store, which follows the circuit's step.
 	if !v.rel.AppendOnly {
 		v.peak = max(v.peak, v.account.Work()+viewstore.EncodingBytes(v.out))
 	}
