@@ -49,6 +49,7 @@ type appendedRows struct {
 // view, and notes that the column store lacks a change at the given Position.
 func (a *appendedRows) beginChange(at log.Position) {
 	if !a.exists {
+		// The column store may still have rows under this id from a backfill whose definition never committed.
 		a.o.Columnar.Discard(a.rel.ID)
 		a.head, a.exists = head{Birth: at}, true
 	}
@@ -65,12 +66,14 @@ func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *cata
 		return nil
 	}
 	a.beginChange(b.Position())
+	// Publish then copies from the journal, which also gives the column store the new schema.
 	a.columns.useJournal()
 	err := a.head.write(b, after.ID)
 	hadCopy := before != nil && before.InHeap()
 	// The copy in the key-value store must be rewritten if the view gains columns. A row without a primary key is stored under its own
 	// encoding, which changes with the columns.
 	keepsCopy := hadCopy && after.InHeap() && len(before.Columns) == len(after.Columns)
+	// An old copy that is not kept is removed: row by row if the last line of this method writes it again, and otherwise as a whole.
 	switch {
 	case err != nil || !hadCopy || keepsCopy:
 	case after.InHeap():
@@ -166,6 +169,7 @@ func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar
 // differs between cluster members and in a replay.
 func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (int64, error) {
 	before := a.o.Columnar.ExpiredBefore(c.Relation, c.Expire, c.Time)
+	// If a row in the column store survives, so do all later rows, and the journal need not be read.
 	if max(before, a.head.First) < a.columns.copiedUntil {
 		return before, nil
 	}
@@ -183,6 +187,7 @@ func (a *appendedRows) findExpiredBefore(c columnar.RelationChange, b *Batch) (i
 // Filter implements Rows. The kept rows keep their Positions and their arrival times. The views that read this view get no retractions,
 // just as they get none when events are removed from a stream.
 func (a *appendedRows) Filter(ctx context.Context, b *Batch, keep func(arrow.Record, int) bool, _ func(delta.Delta) error) error {
+	// The copy that the indexes need is emptied here, and is filled with the kept rows at the end.
 	if err := a.copyOldest(ctx, b, math.MaxInt64, -1); err != nil {
 		return err
 	}

@@ -99,6 +99,7 @@ func (enc *encoder) encode(d delta.Delta) error {
 			enc.edits = append(enc.edits, *e)
 			enc.origins = append(enc.origins, p.Index)
 			previous = p
+		// The remaining cases merge a further change of the same key into its edit. With a key, a retraction sets Old and an insertion sets Row.
 		case e.Old != nil:
 			enc.edits[last].Old = e.Old
 		case keyed:
@@ -121,6 +122,7 @@ func (enc *encoder) encodeRun(d delta.Delta, run int) {
 	buf := enc.encoded[run][:0]
 	keyed := enc.rel.Keyed()
 	reader := newRowReader(d.Rows, enc.schema)
+	// width is the encoded size of the previous row with its key, and serves as an estimate for the next row.
 	width := 0
 	for i, end := run*rowsPerRun, min((run+1)*rowsPerRun, d.Len()); i < end; i++ {
 		if cap(buf)-len(buf) < width {

@@ -90,6 +90,7 @@ func (w *indexWriter) change(key, encoded []byte, weight int64, remains bool) er
 
 // update changes one index for a row whose values change from old to now. Entries that are the same for both stay untouched.
 func (w *indexWriter) update(x *catalog.Index, key []byte, old, now row.Row) error {
+	// If an index expression fails on either row, the entries cannot be compared, so the old row is removed and the new row is added.
 	if CheckExpressions(w.rel, x, old) != nil || CheckExpressions(w.rel, x, now) != nil {
 		return errors.Join(w.put(x, key, old, -1, false), w.put(x, key, now, 1, true))
 	}
@@ -124,6 +125,7 @@ func (w *indexWriter) put(x *catalog.Index, key []byte, r row.Row, weight int64,
 	if failure == nil {
 		return w.write(x, key, r, rows.Entries(w.rel, x, r, key), weight, remains)
 	}
+	// The fault has the failure's SQLSTATE, if there is one. It identifies the row by its key or, without a visible key, by its first column.
 	cause := &errs.Error{State: codes.Internal}
 	errors.As(failure, &cause)
 	shown := w.rel.Key

@@ -103,6 +103,7 @@ func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 		if filled == 0 {
 			continue
 		}
+		// With a key, the edit has the new row. Without one, it has only the change of the count (e.Weight), so the new count is read from b.
 		value, err := e.Row, error(nil)
 		if !m.rel.Keyed() {
 			if value, _, err = b.Get(m.rel.ID, e.Key); err != nil {
@@ -112,6 +113,7 @@ func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 		now, encoded, err := m.split(value)
 		if err == nil {
 			appendRow := func() { m.rows.AppendRow(Peek(d.Rows, enc.origins[i], enc.schema, values)) }
+			// now-e.Weight is the count before the change. Both counts are capped at filled, because the method fill copies the further duplicates.
 			err = m.setRowCount(e.Key, min(now-e.Weight, filled), min(now, filled), len(encoded), appendRow)
 		}
 		if err != nil {
@@ -147,6 +149,7 @@ func (m *mirror) fill(from heap.Reader) error {
 		if err != nil {
 			return err
 		}
+		// This call copies the row's duplicates with the ordinals in [first, end). The previous call may have copied the earlier ones.
 		first := m.countFilled(it.Key())
 		if first >= count {
 			continue

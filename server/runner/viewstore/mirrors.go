@@ -108,10 +108,12 @@ func (f *MirrorFill) Continue(of Rows, turn time.Duration) bool {
 		f.mirror = h.mirrors.begin(h.rel)
 	}
 	m := f.mirror
+	// The loop also ends if the mirror has been dropped or replaced since the first call.
 	for began := time.Now(); m != nil && m == h.mirrors.find(h.rel.ID) && !m.complete.Load(); {
 		if time.Since(began) >= turn {
 			return true
 		}
+		// A query is waiting for the mirror, so it must not be dropped as unread.
 		m.wasRead.Store(true)
 		h.mirrors.dropOnError(m, errs.Guard(func() error { return m.fill(h.o.Views) }))
 	}

@@ -173,6 +173,7 @@ func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after l
 	if err != nil || after.Less(h.Restarted) {
 		return 0, true, err
 	}
+	// For an append-only view, first becomes the number of the first row after the Position. It stays h.Next if there is no such row.
 	first := h.Next
 	if of, ok := r.ColumnsOf(rel.ID); ok {
 		lost = after.Less(of.History.Expired)

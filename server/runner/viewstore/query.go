@@ -28,6 +28,7 @@ const queryRows = 4096
 // Scan implements exec.Source.
 func (r *Reading) Scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, error) {
 	kind := q.Relation.Kind
+	// An append-only view is in the column store, but its indexes refer to a second copy of its rows in the key-value store (the heap).
 	isViewInHeap := kind == catalog.MaterializedView && (q.Index != nil || !q.Relation.AppendOnly)
 	if kind == catalog.Table || kind == catalog.Rejected || isViewInHeap {
 		return (&exec.HeapSource{Reader: r.Heap(q.Relation)}).Scan(ctx, q)
@@ -70,6 +71,7 @@ func RemoveDroppedIndexes(node plan.Node, in *Reading) plan.Node {
 			return n
 		}
 		now, ok := in.Catalog.ByID(s.Relation.ID)
+		// The scan stays as it is if its definition is current, unless the tables are read through undo records (Undone), which rules out all indexes.
 		if !ok || now == s.Relation && !in.Undone {
 			return n
 		}

@@ -18,9 +18,12 @@ import (
 	"github.com/miracledb/miracledb/views/columnar"
 )
 
-// This file reads streams and append-only views as of a Reading's Position. Their stores have no undo records, so when a store is ahead, as
-// in a replay, the later rows are recognized by their Positions and left out. The newest rows of an append-only view may be only in its
-// journal in the heap of views, and not yet in the column store.
+// This file has two jobs. The first is to read streams and append-only views as of a Reading's Position. Their stores have no undo records,
+// so when a store is ahead, as in a replay, the later rows are recognized by their Positions and left out. The newest rows of an append-only
+// view may be only in its journal in the heap of views, and not yet in the column store.
+//
+// The second job is to tell a view that is computed from these relations whether their retention has removed rows (Expiry and
+// HasExpiredSince).
 
 // ErrPastLost says that a replay cannot read a view as it was at an earlier Position.
 var ErrPastLost = errors.New("the rows of an append-only view have been replaced since")
@@ -71,17 +74,21 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 		}
 		return err
 	}
+	// of.Derived.Next is the number after the last row that has been copied to the column store.
 	if of, ok := r.ColumnsOf(rel.ID); ok && of.Derived.Next > next {
 		// The column store lacks a column that the current tick has added to the view. Such a column is read as NULL.
 		absent := func(column int) bool { return column >= of.Schema.NumFields() }
+		// The column store has of.Rows rows with consecutive numbers, so first starts as the number of its oldest row.
 		first, named := of.Derived.Next-of.Rows, row.ArrowSchema(schema)
 		err := of.Read(ctx, slices.DeleteFunc(slices.Clone(columns), absent), func(rec arrow.Record) error {
+			// rec has only the columns that are stored. An array of NULLs is inserted at the place of each absent column.
 			arrays := slices.Clone(rec.Columns())
 			for i, column := range columns {
 				if absent(column) {
 					arrays = slices.Insert(arrays, i, array.MakeArrayOfNull(memory.DefaultAllocator, named.Field(i).Type, int(rec.NumRows())))
 				}
 			}
+			// first moves on to the next record before the call, so the number of this record's first row is first-rec.NumRows().
 			first += rec.NumRows()
 			return yieldRange(array.NewRecord(named, arrays, rec.NumRows()), first-rec.NumRows())
 		})
@@ -89,6 +96,7 @@ func (r *Reading) scanAppended(ctx context.Context, rel *catalog.Relation, colum
 			return err
 		}
 	}
+	// The rows from the number next on are only in the journal.
 	b := row.NewBuilder(nil, schema)
 	defer b.Release()
 	var picked row.Row
@@ -143,8 +151,9 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 	return flush()
 }
 
-// Expiry implements ivm.Expiry. It returns the greatest time in the given column among the expired rows of a stream, and whether any row
-// may have expired. If the column store does not know that time, the result is an estimate that errs on the late side.
+// Expiry implements ivm.Expiry. It returns the greatest time in the given column among the expired rows of a stream or an append-only view,
+// and whether any row may have expired. A negative column asks only for the latter. If the column store does not know that time, the result
+// errs on the late side: it is an estimate, or op.Never, which is later than every time.
 func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, hasExpired bool) {
 	of, ok := r.ColumnsOf(stream.ID)
 	if !ok {
@@ -154,9 +163,12 @@ func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, ha
 	if complete {
 		return newest, hasExpired
 	}
+	// The times of some expired rows were not recorded. The estimate below is in microseconds, so it fits only a timestamp column, and not a
+	// date column, which counts days.
 	if column < 0 || stream.Columns[column].Type.OID == row.Date {
 		return op.Never, true
 	}
+	// The expired rows arrived by the retention's cutoff (Horizon), and their timestamps may have been somewhat ahead of their arrival.
 	return max(newest, stream.Horizon(r.Now)+assumedClockSkew.Microseconds()), true
 }
 

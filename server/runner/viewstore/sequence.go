@@ -54,6 +54,7 @@ func (s *Sequence) IsStored() bool { return s.rows == s.stored.GetCardinality() 
 // IsInterleaved reports whether a computed row that is not stored yet precedes one that Match has found among the stored rows. Appending
 // the new rows would then not give the computed order.
 func (s *Sequence) IsInterleaved() bool {
+	// The row numbers start at 0, so the n matched rows are the first n rows exactly if their greatest number is below n.
 	return !s.stored.IsEmpty() && s.stored.Maximum() >= s.stored.GetCardinality()
 }
 
@@ -122,6 +123,7 @@ func (s *Sequence) Match(ctx context.Context, from *Reading, skip int64) (hasExt
 	if err != nil {
 		return false, err
 	}
+	// unmatched counts the stored rows with the current hash that no computed row has been paired with yet.
 	unmatched := int64(0)
 	err = s.hashes.Each(func(entry []byte, weight int64) error {
 		if !bytes.Equal(entry[:hashBytes], current) {
