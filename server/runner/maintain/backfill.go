@@ -50,6 +50,7 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 			k, err = r.source.startBackfill(fill, old)
 			return err
 		}))
+		// k is nil if the view gets no backfill. A new query may then get a dry run, so that its errors still fail the statement.
 		if err == nil && k == nil && fill.NeedsTrial(r.o.scheduler.Find(old)) {
 			return r.tryFill(ctx, fill)
 		}
@@ -111,6 +112,7 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// A backfill needs a snapshot at the last applied tick, which a replay may not have.
 	if s.mu.newestVersion == nil || s.mu.newestVersion.Value.At != c.pos {
 		return nil, nil
 	}
@@ -118,6 +120,7 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
 	// An append-only view does not reuse another view's state, because that state would yield the rows in another order than the input has.
+	// The donor is the view with the same id, or else must have no ticks left to process. Held makes it wait while its state is copied.
 	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.scheduled.Awake()) {
 		inherited = donor.Task
 		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.scheduled, Held: true})
@@ -131,6 +134,7 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	s.mu.plan.SetInputs(k.scheduled, inputs)
 	s.mu.backfills = append(s.mu.backfills, k)
 	s.addTask(k)
+	// A tick without changes wakes the task for its first step. No step may merge that tick with others, so a new group of ticks begins.
 	s.repeatFrame(&visit{}, []*task{k})
 	c.group = group{}
 	s.dispatch()
@@ -186,7 +190,8 @@ func (s *scheduler) abandon(k *task) error {
 }
 
 // FindStop returns the last Position whose input a stopped view has processed. The catalog record that replaces the view stores this
-// Position, so that a replay stops the view at the same place. FindStop implements schemachange.Circuits.
+// Position, so that a replay stops the view at the same place. The result is zero on a replicated node, and for a view that has not stopped
+// or cannot resume from its stored rows. FindStop implements schemachange.Circuits.
 func (r *Views) FindStop(id delta.RelationID) (log.Position, error) { return r.o.FindStop(id) }
 
 // Try calls the function wait, which may block until views have advanced, on behalf of a transaction that replaces the view old. If a

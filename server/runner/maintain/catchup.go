@@ -43,6 +43,7 @@ func (c *catchUpMeter) noteStep(now time.Time, backlog schedule.Tick) {
 		if c.isTooSlow || c.steps < trialSteps && elapsed < trialTime {
 			return
 		}
+		// gained is how many ticks the backlog has shrunk by. At that pace, catching up takes elapsed*backlog/gained.
 		gained := float64(c.backlog) - float64(backlog)
 		c.isTooSlow = gained <= 0 || elapsed.Seconds()*float64(backlog)/gained > longestCatchUp.Seconds()
 	}

@@ -87,6 +87,7 @@ func digestRelations(ctx context.Context, v *version.Version) (list []Checked, e
 		return nil, err
 	}
 	for _, rel := range v.Catalog.Relations() {
+		// running is false for a relation that has no digest. Such a relation is listed only if it is a stopped view.
 		d, running := digests[rel.ID]
 		c := Checked{ID: rel.ID, Name: fmt.Sprintf("%s %s.%s", rel.Kind, rel.Schema, rel.Name), Digest: d}
 		switch stopped := v.View(rel.ID).Broken; {

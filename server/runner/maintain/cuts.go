@@ -110,17 +110,20 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 		return 0
 	}
 	interval := cutEvery
+	// c.moment.Shared is false if other appends have been applied since the last cut.
 	if cuts.areAwaited && !c.moment.Shared {
 		interval = awaitedCutEvery
 	}
 	if since := time.Since(cuts.submittedAt); since < interval {
 		return interval - since
 	}
+	// slow has the views that may be exempted from this cut. blocking is the longest step among the slow views that cannot be, and delays the cut.
 	slow, blocking := c.o.scheduler.findSlowViews(interval)
 	if wait = cutSpacingFactor*blocking - time.Since(cuts.submittedAt); wait > 0 {
 		return min(wait, interval)
 	}
 	orders := tick.Orders{Expire: c.findExpirable(c.o.Clock.Now())}
+	// Rows expire only at a cut that exempts no view. An overdue expiration therefore cancels the exemptions, and otherwise exemptions replace it.
 	if len(orders.Expire) > 0 && time.Since(cuts.lastFullCutAt) >= maxExpiryDelay {
 		slow = nil
 	}

@@ -76,6 +76,7 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 // quicker views take part too. Otherwise a view that reads two slow views might never find a cut at which both end a step.
 func (c *sharedCutState) exemptFromNext(slow []slowView, now time.Time) []delta.RelationID {
 	lastCutOf := func(v slowView) time.Time { return cmp.Or(c.exemptSince[v.id], c.submittedAt) }
+	// The views whose next cut is due are removed from the front of the list. Those that remain are exempt.
 	for len(slow) > 0 && now.Sub(lastCutOf(slow[0])) >= cutSpacingFactor*slow[0].step {
 		slow = slow[1:]
 	}
@@ -102,6 +103,8 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	if !ok {
 		return false
 	}
+	// Final stands for emit = 'on_window_close', Temporal for a temporal join, and KeepsRows for rows of an earlier query. Staged and PartOf mark
+	// the views that merge and compute the shards' partial results. Holds is true if the view inspects the operator state of an input view.
 	dependsOnOrder := rel.Final || rel.Temporal || rel.AppendOnly
 	dependsOnPast := rel.KeepsRows || rel.Expires()
 	usesPartialResults := rel.Staged() || rel.PartOf != 0

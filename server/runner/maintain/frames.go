@@ -110,6 +110,7 @@ func (s *scheduler) findStop(k *task, after schedule.Tick) schedule.Tick {
 	s.widenGroup(after)
 	i, _ := findFrame(s.mu.stops, after+1)
 	for _, f := range s.mu.stops[i:] {
+		// A view that is exempt at this tick passes it, provided that no query is reading its snapshot (TrySkip).
 		if slices.Contains(f.exemptTasks, k) && f.version.TrySkip() {
 			continue
 		}
@@ -186,6 +187,7 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 	for i, k := range wanted {
 		places[i] = k.scheduled
 	}
+	// Advance returns the tasks that were idle until now. Each starts from the previous tick, whose snapshot it keeps open for queries.
 	for _, place := range s.mu.plan.Advance(changed, places, func(k *task) delta.RelationID { return k.id }) {
 		k := place.Value
 		k.from, k.behindSince = s.mu.newest, f.Moment.Now
@@ -202,6 +204,7 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 func (s *scheduler) addVersion(v *version.Version, past bool) (previous versionRef, err error) {
 	v.Missing = map[delta.RelationID]struct{}{}
 	for k := range s.eachAwake {
+		// Backfills and the tasks of dropped views are awake too, but are not in byID.
 		if s.mu.byID[k.id] == k {
 			v.Missing[k.id] = struct{}{}
 		}
@@ -210,6 +213,7 @@ func (s *scheduler) addVersion(v *version.Version, past bool) (previous versionR
 	if err != nil {
 		return nil, err
 	}
+	// While a store is ahead, Snapshot may fail, whereas DerivedSnapshot also succeeds during a replay.
 	snapshot := s.o.Columnar.Snapshot
 	if past {
 		snapshot = s.o.Columnar.DerivedSnapshot
@@ -306,6 +310,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 	if t.State != nil {
 		s.setState(k.RelationAfter(&t.Step), t.State)
 	}
+	// The definition needs no checkpoint (IsSaved), so the rows of the view's inputs may expire again.
 	if t.IsSaved && k.unsavedDefinition == t.Ticks.To {
 		s.noteSaved(k)
 	}
@@ -318,6 +323,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 		k.lastStepTimes = [2]time.Duration{k.lastStepTimes[1], time.Since(t.began)}
 	}
 	k.catchUp.noteStep(time.Now(), s.mu.plan.Newest()-t.Ticks.To)
+	// A Timed view must also step in ticks that change none of its inputs. If it can do without them for the time Quiet, an alarm wakes it instead.
 	s.mu.plan.SetTimed(k.scheduled, t.Timed && t.Quiet == 0)
 	s.mu.alarms.set(k, t.Frame.Moment.Now, t.Quiet)
 	s.mu.plan.Finish(t.planned)
@@ -342,6 +348,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 func (s *scheduler) forgetPassed() (unused []versionRef) {
 	before := s.mu.plan.Passed()
 	complete := s.mu.plan.Complete()
+	// All views have passed another tick, so the limit on the records that one step may merge is raised.
 	if complete > before {
 		s.o.Merging.Grow()
 	}

@@ -122,6 +122,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 			inputs = append(inputs, in)
 		}
 	}
+	// read lacks the internal relations of a sharded view: the views that compute its partial results (PartOf), and the tables of those results.
 	direct := slices.Clone(read)
 	for _, id := range rel.DependsOn {
 		if in, ok := snap.ByID(id); ok && in.PartOf != 0 {
@@ -136,6 +137,7 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 		}
 		// A downsampling input with a retention must wait for this view's steps, because this view asks it which time buckets it still has.
 		add(in.ID, in.Expires() && !in.AppendOnly)
+		// Arrivals is the pseudo-relation whose changes give the order of the appends to streams.
 		if in.Kind == catalog.Stream {
 			add(view.Arrivals, false)
 		}

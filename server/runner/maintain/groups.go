@@ -51,6 +51,7 @@ func (c *source) addToGroup(t *tick.Tick, size int64) {
 		s.endGroup()
 	case !entersCell && c.group.extend(c.o, next):
 		return
+	// The tick does not fit into the group. Unless it enters a new cell, widenGroup may remove this boundary again when the limits have grown.
 	case !s.endsGroup():
 		s.endGroup()
 		s.mu.newest.isProvisional = !entersCell
@@ -63,10 +64,12 @@ func (c *source) addToGroup(t *tick.Tick, size int64) {
 // slow views and of the views that read those. Their rows must not depend on where their steps end, and they must have had little input
 // since the last tick at which they had to end a step. The caller holds the mutex.
 func (s *scheduler) findUnconcernedTasks() []*task {
+	// The last boundary is the newest tick itself, so previous is the boundary before it.
 	var previous frame
 	if n := len(s.mu.boundaries); n > 1 {
 		previous = *s.mu.boundaries[n-2]
 	}
+	// counted is the cache of countInput. passing has the tasks that may skip the boundary, with the input rows that each has accumulated.
 	counted, passing := map[*task]int64{}, map[*task]int64{}
 	for k := range s.eachAwake {
 		isSlow := k.wasSlow || slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > 2*quickTimeSlice
@@ -77,6 +80,7 @@ func (s *scheduler) findUnconcernedTasks() []*task {
 		if !s.addWithReaders(withReaders, k) {
 			continue
 		}
+		// A slow view and the views that read it skip the boundary together, and only if none of them has accumulated too much input.
 		rows, most := map[*task]int64{}, int64(0)
 		for id := range withReaders {
 			member := s.mu.byID[id]

@@ -130,8 +130,8 @@ func (c *source) retainFrom(p log.Position) error {
 // reclaimableSpace tracks disk space that nobody needs any more, but that is freed only when another tick is applied. An idle server
 // appends an event in order to cause such a tick: see sendHeartbeat.
 type reclaimableSpace struct {
-	// retired is the column store's count of file replacements (columnar.Store.Retired) just before the newest snapshot of the database was
-	// taken. Files that were replaced later stay on disk while that snapshot is open.
+	// retired is the value of columnar.Store.Retired just before the newest snapshot of the database was taken. That value counts the flushes
+	// that have dropped expired rows. The files that a later such flush replaces stay on disk while the snapshot is open.
 	retired uint64
 	// undo is the end of the last tick that may have written undo records. It is reset to zero by the first tick after those records have
 	// become obsolete. The stores remove obsolete undo records only as part of a write.
@@ -141,6 +141,7 @@ type reclaimableSpace struct {
 // noteReclaimable updates c.reclaimable for the tick t. It must be called before the tick's snapshot of the database is taken.
 func (c *source) noteReclaimable(t *tick.Tick) {
 	c.reclaimable.retired = c.o.Columnar.Retired()
+	// A tick that has changes of tables or streams, in any of these forms, may write undo records.
 	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Deferred != nil {
 		c.reclaimable.undo = t.To
 	} else if c.hasObsoleteUndo() {

@@ -64,6 +64,7 @@ func StoredVersion(o tick.Options, readCatalog func(end log.Position) error) (*v
 		return nil, err
 	}
 	v := &version.Version{At: end, Catalog: o.Catalog.Current(), States: map[delta.RelationID]*version.State{}}
+	// The checkpoint has only the views that were running, so a view that it lacks has stopped. So has everything that reads such a view.
 	var stopped func(*catalog.Relation) bool
 	stopped = func(rel *catalog.Relation) bool {
 		for _, id := range rel.DependsOn {
@@ -97,6 +98,7 @@ const (
 // It returns nil for any other start.
 func (o *options) findRestoredTickEnds(from log.Position) (cuts []log.Position) {
 	forks := o.Log.History().Forks
+	// A restore forks the log's history. The newest fork has no Resumed time until its first append.
 	if len(forks) == 0 || !forks[len(forks)-1].Resumed.IsZero() {
 		return nil
 	}
@@ -107,6 +109,7 @@ func (o *options) findRestoredTickEnds(from log.Position) (cuts []log.Position) 
 			t = t.Truncate(time.Second)
 		}
 		if err == nil {
+			// The next Position is that of the last append before the time t.
 			at, err = o.Log.PositionAt(t.Add(-1))
 		}
 		if err != nil {

@@ -77,6 +77,7 @@ func (r *Views) Send(ctx context.Context, t *tick.Tick, awaited func() bool) err
 	}
 	for ctx.Err() == nil && !q.isDiscarding && !r.hasRoom(t, size) {
 		since := q.stopping.Load()
+		// During a shutdown, a client that has waited behind the full queue for too long makes Send discard this tick and all later ones.
 		q.isDiscarding = since != nil && time.Since(*since) > stopTimeout && awaited()
 		select {
 		case <-q.taken:
@@ -140,6 +141,7 @@ func (q *queue) noteTaken(t *tick.Tick) {
 func (r *Views) awaitsRoom() <-chan struct{} {
 	c, budget := r.source, r.o.QueueBytes()
 	memory, disk, freed := r.o.Changes.Usage()
+	// A Buffer that is merely over its budget delays the source only briefly. A full Buffer delays it until the views have freed some changes.
 	full := disk > int64(maxBacklog) || memory > 4*max(budget, int64(tick.MaxQueued))
 	if memory <= budget && !full {
 		c.bufferFullSince = time.Time{}
@@ -153,6 +155,7 @@ func (r *Views) awaitsRoom() <-chan struct{} {
 	if full && waited > fullBacklogTimeout && !c.isReplaying.Load() {
 		r.o.Watch.Interrupt(watchdog.StallTimeout, watchdog.ErrBlocking)
 	}
+	// expected is set if a query is waiting for the next snapshot to be published.
 	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
 	if !full && (waited > maxRoomWait || expected || r.isAwaited()) {
 		return nil

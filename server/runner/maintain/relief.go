@@ -59,6 +59,7 @@ func (k *task) FitState(isSlow bool) {
 			continue
 		}
 		victim := s.chooseVictim(all)
+		// No view is stopped while some view still has state to evict, even if that view is in use at the moment.
 		if victim == nil || len(s.byEvictable()) > 0 || !s.withTask(victim, k, victim.StopForMemory) {
 			return
 		}
@@ -179,6 +180,7 @@ func (s *scheduler) NeedsRoom() bool {
 			return true
 		}
 	}
+	// work estimates the working memory of the views' recent steps, and three times that amount should be free.
 	return s.o.Memory.Used()+3*limit.Bytes(work) > s.o.Memory.Size
 }
 
@@ -220,6 +222,7 @@ func (s *scheduler) AwaitOtherStep(ctx context.Context, inStep bool) (ended, isL
 		own = 1
 	}
 	s.mu.Lock()
+	// Only a running step or a task in exclusive use (a claim) can free memory. There is none if all of them are waiting or are the caller.
 	if len(s.mu.running)+s.mu.claims <= s.mu.stepsAwaitingMemory+own {
 		s.mu.Unlock()
 		return false, true

@@ -54,7 +54,8 @@ func estimateReplay(step time.Duration, hasStateOnDisk bool) time.Duration {
 // to take less time than repeating the steps would.
 const quietPause = 500 * time.Millisecond
 
-// maxImageLag is the lag, in records, beyond which it is not worth copying a view's state ahead of a checkpoint: see gainsFromImages.
+// maxImageLag is the number of log records by which a view may be behind the newest tick for phase 2 to be worthwhile. The images of a view
+// that is further behind would be outdated when it reaches the checkpoint's Position: see gainsFromImages.
 const maxImageLag = 200_000
 
 // checkpoints is the state with which the source, the goroutine that applies the ticks, decides on and drives checkpoints.
@@ -257,6 +258,7 @@ func (c *source) beginCheckpoint() error {
 	k.inProgress, k.requests = s, nil
 	switch c.pos {
 	case k.at: // Nothing has happened since the last checkpoint or the start, so nothing is written.
+	// A replay has arrived at the checkpoint on disk, so only the stores need to be flushed.
 	case k.newest.Position():
 		s.reached = k.newest
 	default:
@@ -428,6 +430,7 @@ func (c *source) endCheckpoint() error {
 		}
 	}
 	result := err
+	// A checkpoint that ends without an error before its last phase was abandoned by a shutdown.
 	if err == nil && s.phase != committing {
 		result = errStopped
 	}

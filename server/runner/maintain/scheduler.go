@@ -145,6 +145,7 @@ func (s *scheduler) dispatch() {
 	if !quick && !slow || !s.mu.started {
 		return
 	}
+	// The waiting steps may begin once the running steps have used up their time slices. No event marks that moment, so a timer checks again.
 	wait := slowTimeSlice / 2
 	if quick {
 		wait = quickTimeSlice
@@ -202,6 +203,7 @@ func (s *scheduler) finish(t *step, err error) *step {
 	s.noteEnded(t.planned.Task.Value)
 	wasSlow := t.IsSlow
 	next := s.beginNextStep()
+	// The cleanup is left out between consecutive quick steps, and is done when the series ends.
 	if next == nil || wasSlow {
 		unused = append(unused, s.forgetPassed()...)
 	}
@@ -309,6 +311,7 @@ func (s *scheduler) claim(ctx context.Context, k *task) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(k.claimants, granted)
+	// noteEnded has granted the claim in the meantime, so the caller has the task despite the error.
 	if i < 0 {
 		return nil
 	}

@@ -53,6 +53,7 @@ func (c *source) lastArrival(rel *catalog.Relation) (last log.Position) {
 			if k := c.o.scheduler.find(in.ID); k == nil || !k.Latest().Running || !k.Latest().Program.Stateless {
 				return c.pos
 			}
+			// A stateless view emits rows only when its sources get some, or when it is defined, which happened at the Position Since.
 			at = in.Since
 		}
 		last = slices.MaxFunc([]log.Position{last, at}, log.Position.Compare)

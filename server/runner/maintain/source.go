@@ -136,6 +136,7 @@ func (r *Views) follow(ctx context.Context) error {
 		var err error
 		var poll <-chan time.Time
 		ticks, freed := r.queue.ticks, r.awaitsRoom()
+		// While the backlog is too large, ticks is nil, so the select takes no tick. That wait does not count as a pause in the arrival of records.
 		if freed != nil {
 			ticks, poll = nil, time.After(queuePoll)
 			c.checkpoints.lastRecord = time.Now()
@@ -159,6 +160,7 @@ func (r *Views) follow(ctx context.Context) error {
 		case <-heartbeats.C:
 			c.sendHeartbeat(ctx)
 			c.endChecks(maxChecks)
+		// This timer only wakes the loop for appendCutIfDue below.
 		case <-cut.C:
 		case <-timer.C:
 			c.moveWindow(r.HistoryStart())
@@ -189,9 +191,12 @@ func (c *source) applyTick(ctx context.Context, t *tick.Tick) error {
 	}
 	size := tickBytes(t)
 	c.noteReclaimable(t)
+	// Declared says that the tick creates a relation from the earlier records of an existing topic. Retention may remove those records before
+	// a replay needs them.
 	if readsExistingTopic := t.Declared || t.Deferred != nil && t.Deferred.Declared; readsExistingTopic {
 		c.checkpoints.isWanted = true
 	}
+	// Divide takes the changes that are written in the background out of the tick, and returns them as jobs.
 	jobs, err := c.columns.Divide(ctx, t)
 	if err != nil {
 		return err
@@ -340,6 +345,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	if len(defined) > 0 {
 		f.Ordered = s.findOrdered(t.Catalog)
 	}
+	// A view needs a step if the tick expires its own rows, or its records of rows on which its query has failed (Faults).
 	for _, e := range f.Expirations {
 		if k := s.mu.byID[e.Relation]; k != nil {
 			wanted = append(wanted, k)
@@ -385,6 +391,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		f.exemptTasks = exemptTasks
 		c.group = group{}
 	} else if len(f.Expirations) > 0 {
+		// The views whose rows expire must end a step at this tick, because a step applies only the expirations of its last tick.
 		s.endGroup()
 		f.exemptTasks = s.findUnconcernedTasks()
 	}
@@ -423,6 +430,7 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 // publishTick publishes the tick's snapshot to queries. It first makes durable whatever a replay could not repeat.
 func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	o := c.o
+	// The snapshots that are already published still have the erased rows, so new queries of the affected views must wait for the next one.
 	for _, e := range t.Erasures {
 		o.Versions.Withdraw(e.Views...)
 	}
@@ -431,11 +439,13 @@ func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	if isFirstAfterSplit := t.From == o.Split.At && !t.From.IsZero(); isFirstAfterSplit {
 		c.checkpoints.isRequired = true
 	}
+	// The tick has filled a new relation from a topic's earlier records, which retention may remove. Its rows must be durable before they are read.
 	if t.Declared {
 		if err := c.o.IgnoreShortage(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
 			return err
 		}
 	}
+	// The stores of a new shard have rows of the other new shards until they have passed Split.Until, so the checkpoint waits until then.
 	if isReadable && c.checkpoints.isRequired && o.Split.Until.Less(t.To) {
 		c.checkpoints.isRequired = false
 		if err := c.o.IgnoreShortage(c.checkpoint()); err != nil {
@@ -460,6 +470,7 @@ func (c *source) publish(tickVersion versionRef, exempt []delta.RelationID) erro
 	if c.o.Versions.Empty() && !c.o.WithoutViews {
 		c.o.Store.DropOrphanedMirrors(c.catalog)
 	}
+	// The second argument says whether all members of a cluster have a snapshot at this Position.
 	return c.o.Versions.Publish(tickVersion, !c.o.Replicated || c.moment.Shared, exempt...)
 }
 

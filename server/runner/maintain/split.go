@@ -46,6 +46,7 @@ func (c *source) splitShard(ctx context.Context, t *tick.Tick) (err error) {
 	if from.Now, err = o.Log.TimeOf(c.pos); err != nil {
 		return err
 	}
+	// This shard never sees the end of an open Kafka transaction in another shard's partition, so it forgets those transactions.
 	c.time.streams.KeepTxns(func(stream *catalog.Relation, partition int32) bool {
 		return !c.catalog.Sharded(stream) || o.Shard.Holds(partition)
 	})
@@ -54,6 +55,7 @@ func (c *source) splitShard(ctx context.Context, t *tick.Tick) (err error) {
 		return err
 	}
 	for _, k := range o.scheduler.sortTasks() {
+		// A view that is not sharded needs no division.
 		if k.Latest().Rel.Spread == nil {
 			continue
 		}

@@ -98,10 +98,12 @@ func (r *Views) newest(rel *catalog.Relation) *catalog.Relation {
 func (s *scheduler) passOnGaps(list []version.Status) {
 	var inexact []delta.RelationID
 	for _, one := range list {
+		// Unbounded has all warnings about the view, including those about gaps.
 		if slices.ContainsFunc(one.Unbounded, isGap) {
 			inexact = append(inexact, one.Relation.ID)
 		}
 	}
+	// inexact is a work list, which grows as the warning spreads. Keeps is true if a view keeps the results of that input's expired buckets.
 	for next := 0; next < len(inexact); next++ {
 		for i := range list {
 			reader := &list[i]

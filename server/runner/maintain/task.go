@@ -132,6 +132,7 @@ func (t *step) run(ctx context.Context) error {
 	if t.end.saved != nil {
 		return t.restore(k)
 	}
+	// A step to a tick without changes (repeatFrame) only runs the visit's function, if there is one, and leaves the circuit alone.
 	if visit := t.end.visit; visit != nil && k.Fill == nil {
 		if visit.do != nil {
 			visit.do(k)

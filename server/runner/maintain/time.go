@@ -66,6 +66,7 @@ func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:
 		c.time.arrival = t.Moment.Now.UnixMicro()
+	// This is the first tick since the start, and the last shared cut may precede it. In the next case, the previous tick ended at such a cut.
 	case c.time.arrival == 0:
 		c.time.arrival = cmp.Or(c.findFirstAfterCut(ctx), t.Began).UnixMicro()
 	case c.moment.Shared:

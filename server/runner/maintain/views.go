@@ -77,6 +77,7 @@ func Open(with tick.Options) (r *Views, err error) {
 		r.start = r.saved.Position()
 		stores = append(stores, r.start)
 	}
+	// A start that computes the views from the tables instead of the log does not need the records since the checkpoint.
 	if o.Rebuild != tick.FromLog {
 		r.start = o.TablesAt
 	}
@@ -176,6 +177,7 @@ func (r *Views) Restore() error {
 	}
 	if o.RecoveryPatience > 0 {
 		o.scheduler.addRestoringFrame(saved)
+		// A node that may be a replica cannot count on a new tick. If it has nothing to replay, it therefore publishes what its stores have.
 	} else if o.MayFollow() && r.start == o.ReplayEnd {
 		return r.source.publishStored()
 	}
@@ -330,6 +332,8 @@ func (c *source) publishStored() error {
 	if err != nil {
 		return err
 	}
+	// The Position is a shared cut, at which all members of a cluster have a snapshot, if the store has marked it as one. The end of a log that
+	// never grows (Frozen) counts as one too.
 	isMarkedShared := found && !m.Local
 	c.moment.Shared = isMarkedShared || o.Frozen && c.pos == o.Log.End()
 	c.moment.Now, _ = o.Log.TimeOf(c.pos) // This fails for an empty log, whose time then stays zero.
