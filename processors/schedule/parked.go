@@ -40,6 +40,7 @@ func (s *Schedule[T]) unpark() {
 }
 
 func (s *Schedule[T]) isWithheld(step Step[T]) bool {
+	// step.From+1 is the step's first tick.
 	return step.From+1 >= s.withheldFrom && (step.Slow || s.options.IsSlow(step))
 }
 

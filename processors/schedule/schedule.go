@@ -66,8 +66,8 @@ type span struct{ from, to Tick }
 // Awake reports whether the task has steps to take or to finish.
 func (t *Task[T]) Awake() bool { return t.awake }
 
-// Holds reports whether the task inspects the state of another task (Input.Held), which must therefore wait for it. A task that is ending (see
-// EndWith) does not count.
+// Holds reports whether the task inspects the state of another task (Input.Held), which must therefore wait for it. An inspected task that is
+// ending (see EndWith) does not count.
 func (t *Task[T]) Holds() bool {
 	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
 }
@@ -231,6 +231,7 @@ func keys[T any](set map[*Task[T]]struct{}) iter.Seq[*Task[T]] {
 // those that were already awake.
 func (s *Schedule[T]) Advance(changed []delta.RelationID, wanted []*Task[T], relationOf func(T) delta.RelationID) (woken []*Task[T]) {
 	wake := func(t *Task[T]) {
+		// s.newest is still the previous tick here. An idle task has processed that tick, and a task that has ended there is not woken.
 		if !t.awake && t.last > s.newest {
 			t.awake, t.at = true, s.newest
 			s.awake[t] = struct{}{}
@@ -313,6 +314,8 @@ func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 			continue
 		}
 		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Slow: queue == &s.slow}
+		// The task waits for another task, is parked until the driver lets it continue, moves to the queue of slow steps, or begins its step.
+		// t.queued stays set in the first three cases.
 		if other := s.findBlocker(step); other != nil {
 			other.blocked = append(other.blocked, t)
 		} else if s.findPendingTable(step) != 0 || s.isWithheld(step) {
@@ -333,6 +336,7 @@ func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 //   - A tick at which steps preferably end, such as the end of a SQL commit, unless a view that the task reads has not ended a step there.
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	end := s.options.StopAfter(t.Value, t.at)
+	// The step ends at the first boundary after t.at that it may not pass. Lowering end also ends the loop.
 	for i, _ := slices.BinarySearch(s.boundaries, t.at+1); i < len(s.boundaries) && s.boundaries[i] < end; i++ {
 		if s.options.Passes == nil || !s.options.Passes(t.Value, s.boundaries[i]) {
 			end = s.boundaries[i]
@@ -379,6 +383,7 @@ func (t *Task[T]) findMerged(tick Tick) Tick {
 //   - A task that inspects the state of step.Task, and which has not reached the step's start.
 func (s *Schedule[T]) findBlocker(step Step[T]) *Task[T] {
 	for _, e := range step.Task.inputs {
+		// Skip tables and streams, and the inputs that the task does not read in this step.
 		if e.Producer == nil || step.To <= e.after || step.To > e.through {
 			continue
 		}
@@ -412,6 +417,7 @@ func (s *Schedule[T]) FindCause(t *Task[T]) *Task[T] {
 // Finish records that a step from Next has ended. The task advances to step.To, and the tasks that waited for it are queued again.
 func (s *Schedule[T]) Finish(step Step[T]) {
 	t := step.Task
+	// The ranges that all tasks have passed are forgotten. This step's range is added if the step has continued past a preferred end.
 	for len(t.mergedSpans) > 0 && t.mergedSpans[0].to <= s.completed {
 		t.mergedSpans = t.mergedSpans[1:]
 	}
@@ -480,6 +486,7 @@ func (s *Schedule[T]) IsRead(id delta.RelationID, in Tick) bool {
 func (s *Schedule[T]) Consumed(id delta.RelationID) Tick {
 	floor := s.newest
 	for _, e := range s.readers[id] {
+		// A reader needs no tick up to e.after, because it reads the relation only after that tick.
 		floor = min(floor, max(s.At(e.reader), e.after))
 	}
 	return floor
