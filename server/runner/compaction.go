@@ -120,6 +120,7 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 		if c.mu.topics[table.rel.Topic] == table {
 			delete(c.mu.topics, table.rel.Topic)
 		}
+	// The record defines a table, or a new version of one.
 	case !r.Dropped && r.Relation != nil && r.Relation.Kind == catalog.Table && r.Topic != nil:
 		if table == nil {
 			table = &compactedTable{referencedBy: map[delta.RelationID]bool{}}
@@ -145,6 +146,7 @@ func (c *Compaction) applyLocked(r *catalog.Record, at log.Position) error {
 // an enum label in a record must be decoded by the enum as it was when the record took effect.
 func (c *Compaction) applyTypeLocked(r *catalog.Record, at log.Position) error {
 	types, err := c.mu.types.With(r)
+	// With returns the same snapshot if it has this version of the type already.
 	if err != nil || types == c.mu.types {
 		return err
 	}
@@ -239,6 +241,7 @@ func (r *tableRows) findDefinition(p log.Position) int {
 // topic. Such a record is decoded like a Kafka producer's record, even if SQL wrote it.
 func (r *tableRows) isBeforeDeclaration(at log.Position) bool {
 	first := &r.definitions[0]
+	// Starts is set if the table was created over existing records. Replaces is set if it has instead taken over the topic of a rewritten table.
 	return first.rel.Starts != nil && first.rel.Replaces == 0 && at.Less(first.from)
 }
 
@@ -278,6 +281,7 @@ func (r *tableRows) Names(p log.Partition, batch []byte, at log.Position, bySQL 
 	if err != nil {
 		return nil, err
 	}
+	// A name is the era followed by the row's primary key. A rejected record changes no row, so its name stays nil.
 	for i := range decoded.Changes {
 		ch := &decoded.Changes[i]
 		names[ch.Index] = append(binary.BigEndian.AppendUint32(nil, d.era), ch.Key...)

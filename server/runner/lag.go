@@ -85,6 +85,7 @@ func (t *Throttle) reserve(records int64, now time.Time) bool {
 		s.takenRecords -= s.taken[0].records
 		s.taken = s.taken[1:]
 	}
+	// The limit is at least 1, so that an empty backlog admits an append even if the views have processed nothing recently.
 	isFull := s.waitingRecords >= max(s.takenRecords, 1)
 	isOverdue := len(s.waiting) > 0 && now.Sub(s.waiting[0].at) > t.lag
 	if isFull || isOverdue {

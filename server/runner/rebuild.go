@@ -37,6 +37,7 @@ func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 	empty := map[string]bool{"tables": o.Tables.Position().IsZero(), "views": o.Views.Position().IsZero(),
 		"columnar": o.Columnar.DurablePosition().IsZero(), "circuits": !saved}
 	stores := len(empty)
+	// From here on, the map has only the names of the empty stores.
 	maps.DeleteFunc(empty, func(_ string, is bool) bool { return !is })
 	if len(empty) == 0 {
 		return false, nil
@@ -48,6 +49,8 @@ func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 	// A replay reads the changes of existing tables from their undo records. If old undo records are gone, the tables must be rebuilt too.
 	rebuildsAll = !o.Tables.UndoFloor().IsZero()
 	hasAnyStore := len(empty) < stores
+	// The existing stores are also rebuilt if the replay needs rows that have expired from them, or if a view's rows cannot be computed from
+	// its current inputs (KeepsRows). The same holds if an append-only view has lost its rows, which are in the column store.
 	for id, rel := range c.relations {
 		needsExpiredRows := rel.Expires() && (empty["columnar"] || c.isViewInput[id] || rel.Kind == catalog.MaterializedView)
 		hasLostAppendedRows := rel.AppendOnly && empty["columnar"]
@@ -55,6 +58,7 @@ func CheckStores(ctx context.Context, o Options) (rebuildsAll bool, err error) {
 			rebuildsAll = true
 		}
 	}
+	// If only the views or their circuits are rebuilt, only the inputs of the views must be complete in the log.
 	err = c.check(ctx, o.Clock.Now(), rebuildsAll || empty["tables"] || empty["columnar"])
 	if errors.Is(err, ErrIncompleteLog) {
 		return false, errs.New(errs.Corrupt, "cannot rebuild the missing %s: %w", strings.Join(slices.Sorted(maps.Keys(empty)), ", "), err)
@@ -79,6 +83,7 @@ func CheckAges(ctx context.Context, o Options) error {
 	if len(old) == 0 {
 		return nil
 	}
+	// The scan finds the last append that has lost records. The callback returns false so that the scan continues to the log's end.
 	var lastIncomplete log.Position
 	oldest := slices.MinFunc(slices.Collect(maps.Values(old)), log.Position.Compare)
 	_, err = (&lineage{log: o.Log}).scan(ctx, oldest, o.Log.End(), func(e *log.Entry) bool {
@@ -87,6 +92,7 @@ func CheckAges(ctx context.Context, o Options) error {
 		}
 		return false
 	})
+	// If the log no longer has the appends after the oldest store, every store that is behind the newest checkpoint is an older copy.
 	if errors.Is(err, log.ErrHistoryRemoved) {
 		lastIncomplete = saved
 	} else if err != nil && !errs.Is(err, errs.Corrupt) { // The replay reports a damaged log itself, with advice on repair.
@@ -100,6 +106,7 @@ func CheckAges(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
+	// An outdated heap of tables or column store needs the records of all relations. The other stores need only those of the views' inputs.
 	if err = c.check(ctx, o.Clock.Now(), !old["tables"].IsZero() || !old["columnar"].IsZero()); errors.Is(err, ErrIncompleteLog) {
 		return errs.New(errs.Corrupt, "cannot update the outdated copy of %s: %w", strings.Join(slices.Sorted(maps.Keys(old)), ", "), err)
 	}
@@ -177,6 +184,7 @@ func (c *lineage) check(ctx context.Context, now time.Time, all bool) error {
 		}
 	}
 	decided, err := c.findDependentOnDropped(ctx)
+	// The messages that the next loop adds are sorted afterwards, because a map has no stable order.
 	others := len(lost)
 	for id, dropped := range decided {
 		lost = append(lost, fmt.Sprintf("rows of table %q were decided by a foreign key with the dropped table %q", c.topics[id].name, dropped))
@@ -248,6 +256,7 @@ func (c *lineage) define(r *catalog.Record) bool {
 		if r.Topic != nil {
 			rel.Topic, _ = catalog.ParseTopicID(r.Topic.ID) // The log has validated the id.
 		}
+		// A relation that replaces a rewritten relation (Replaces) keeps the topic's original start offsets.
 		isNew := old == nil && rel.Replaces == 0
 		if rel.IsTableOrStream() && (c.topics[rel.Topic] == nil || isNew) {
 			c.topics[rel.Topic] = &topicInfo{starts: rel.Starts, partitions: 1}
@@ -298,6 +307,7 @@ func (c *lineage) describeMissing(ctx context.Context, id log.TopicID, kind cata
 	}
 	for i := range o.partitions {
 		p, first := log.Partition{Topic: id, Index: i}, int64(0)
+		// The log of a shard has only some partitions of a sharded topic.
 		if shared := c.log.Shared(); shared != nil && !shared.Holds(p) {
 			continue
 		}
@@ -305,9 +315,11 @@ func (c *lineage) describeMissing(ctx context.Context, id log.TopicID, kind cata
 			first = o.starts[i]
 		}
 		b, err := c.log.Bounds(p)
+		// Compaction has removed records below the offset b.Clean.
 		if err == nil && kind == catalog.Stream && b.Clean > max(b.Start, first) {
 			return fmt.Sprintf("compacted records below offset %d of partition %d", b.Clean, i), nil
 		}
+		// The partition has never had a record of this relation.
 		if err == nil && b.End <= first {
 			continue
 		}
@@ -333,6 +345,7 @@ func DecidedByDropped(ctx context.Context, l log.Log, after log.Position) (map[l
 	if err != nil {
 		return nil, err
 	}
+	// Only the appends after the given Position count, so each foreign key's period is cut to begin there at the earliest.
 	for _, k := range c.foreignKeys {
 		if k.from.Less(after) {
 			k.from = after
@@ -351,6 +364,7 @@ func (c *lineage) findDependentOnDropped(ctx context.Context) (map[log.TopicID]s
 			other := pair[1-side]
 			_, exists := c.log.TopicByID(id)
 			_, otherExists := c.log.TopicByID(other)
+			// The pair matters only if the topic id still exists, and the topic on the other side of the foreign key has been dropped.
 			if !exists || otherExists || c.topics[id] == nil || c.topics[other] == nil {
 				continue
 			}
@@ -359,6 +373,8 @@ func (c *lineage) findDependentOnDropped(ctx context.Context) (map[log.TopicID]s
 			} else if why == "" {
 				continue
 			}
+			// The scan looks for a producer's append (e.Txn is 0) while the foreign key existed. The append counts if it writes the remaining
+			// table, or if it has lost records, which may have changed the dropped parent and cascaded to the remaining table.
 			produced, err := c.scan(ctx, k.from, k.to, func(e *log.Entry) bool {
 				writes := slices.ContainsFunc(e.Batches, func(b log.PartitionBatch) bool { return b.Partition.Topic == id && !isTransactional(b) }) ||
 					slices.ContainsFunc(e.Commits, func(r log.TxnRange) bool { return r.Partition.Topic == id })
@@ -371,6 +387,7 @@ func (c *lineage) findDependentOnDropped(ctx context.Context) (map[log.TopicID]s
 				return nil, err
 			}
 			if produced {
+				// max makes the choice among several dropped tables independent of the map's order.
 				lost[id] = max(lost[id], c.topics[other].name)
 			}
 		}
@@ -390,6 +407,7 @@ func (c *lineage) mayLackRecordsSince(ctx context.Context, topic log.TopicID, t 
 	if err != nil {
 		return true, err
 	}
+	// Lacking lists the topics whose records the append has lost. It is nil if the log does not know them.
 	return c.scan(ctx, from, log.Position{}, func(e *log.Entry) bool { return e.Thinned && (e.Lacking == nil || slices.Contains(e.Lacking, topic)) })
 }
 

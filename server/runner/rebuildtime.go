@@ -31,6 +31,7 @@ func FindUntimed(ctx context.Context, l log.Log) ([]delta.RelationID, error) {
 func (c *lineage) findUntimed(ctx context.Context) (lost []delta.RelationID, _ error) {
 	inputs := map[delta.RelationID]bool{}
 	for _, rel := range c.relations {
+		// Watermarks decide the rows of views with emit = 'on_window_close' (Final), and of those with temporal joins or late rows (Temporal).
 		if rel.Final || rel.Temporal {
 			c.markInputs(rel, inputs)
 		}
@@ -59,11 +60,13 @@ func (c *lineage) findTimeStart(ctx context.Context) (log.Position, error) {
 	if bounds.End == 0 {
 		return log.Position{}, nil
 	}
+	// If offset 0 can still be read, no event has been removed.
 	_, err := c.log.Read(ctx, p, 0, log.ReadLimit{MaxBytes: 1, IncludeDeleted: true})
 	if !errors.Is(err, log.ErrOffsetOutOfRange) {
 		return log.Position{}, err
 	}
 	bounds, _ = c.log.Bounds(p) // In an external Kafka cluster, the read above has updated the start offset.
+	// If all events have been removed, the topic is complete only from the log's end on.
 	if bounds.Start >= bounds.End {
 		return c.log.End(), nil
 	}

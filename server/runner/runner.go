@@ -64,6 +64,7 @@ func Open(o Options) (_ *Runner, err error) {
 		}
 	}()
 	o.Stopping = stopping
+	// A crash may have left rows and index entries that were written in advance for a definition that never took effect.
 	if err := o.Tables.UnstageAll(); err != nil {
 		return nil, err
 	}
@@ -101,6 +102,7 @@ func orDefault[T comparable](v, def T) T {
 func (r *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	context.AfterFunc(ctx, r.stop)
+	// The applier runs in a new goroutine, and the views in this one. The stage that ends first cancels the other.
 	var wg sync.WaitGroup
 	wg.Add(1)
 	go func() {
@@ -143,6 +145,7 @@ func (r *Runner) apply(ctx context.Context) error {
 			}
 			rest = rest[n:]
 			r.setApplied(t.To)
+			// The callback tells Send whether a client waits for the applier. A stalled queue of ticks may then grow beyond its usual length.
 			if err := r.Views.Send(ctx, t, func() bool { return r.waiters.Load() > 0 }); err != nil {
 				return err
 			}
