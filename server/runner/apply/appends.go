@@ -29,11 +29,13 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 		t.Moment.Previous = a.findPreviousTime()
 	}
 	a.lastTime = e.Time
+	// The rows that have no partition yet, such as those that SQL has inserted, count for all partitions.
 	for _, c := range a.streamsInAppend {
 		if a.watermarked[c.Rel.ID] {
 			a.noteArrival(c.Rel.ID, ivm.AllPartitions)
 		}
 	}
+	// All entries of one append get its time. More is set in each but the last, which tells the views that they are one atomic write.
 	a.arrivals = appendTxnEvents(a.appendAbandoned(a.arrivals, e), a.o.Catalog.Current(), e)
 	for i, part := range a.arrivals {
 		part.Time, part.More = e.Time, i < len(a.arrivals)-1
@@ -62,6 +64,7 @@ func (a *Applier) addStreamToAppend(c *tick.Changes) {
 // endAppend records, in each stream that has received rows from the append e, that those rows came from e.
 func (a *Applier) endAppend(e *log.Entry) {
 	for _, c := range a.streamsInAppend {
+		// End is the number of the stream's rows in the tick after an append, so e has added rows if the stream has more than the last End.
 		if n := len(c.Appends); c.Len() > 0 && (n == 0 || c.Appends[n-1].End < c.Len()) {
 			c.Appends = append(c.Appends, columnar.Append{At: e.Position, End: c.Len(), Time: e.Time.UnixMicro()})
 		}

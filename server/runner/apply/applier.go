@@ -168,6 +168,7 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 		if isFull := min(room, records) < 0; isFull && i > 0 {
 			return i
 		}
+		// The rows that an append-only view adds in one time interval expire together, so a tick must not span two such intervals.
 		if a.startOfCell(&entries[i]) != a.startOfCell(&entries[0]) {
 			return i
 		}
@@ -240,6 +241,8 @@ func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	if replaying && a.skipsTables() {
 		return nil
 	}
+	// In a replay, the changes of the touched tables come from the heap's undo records. readReplayed may find that they do not fit in memory,
+	// so a.size.isLarge is tested again after it.
 	if replaying {
 		a.touchReferring()
 	}
@@ -268,6 +271,7 @@ func (a *Applier) write(ctx context.Context, t *tick.Tick, entries []log.Entry, 
 	a.limitDecoders(entries)
 	a.decoders.decodeAhead(a.o, a.o.Catalog.Current(), entries)
 	err = a.writeEach(entries, func(e *log.Entry) error {
+		// endFills runs even if applyAppend fails, because it frees the temporary data of new unique indexes.
 		if err := a.endFills(a.applyAppend(ctx, t, entries, e)); err != nil {
 			return err
 		}
@@ -323,6 +327,7 @@ func (a *Applier) discard() {
 func (a *Applier) takeChanges(t *tick.Tick) {
 	for _, c := range a.streamsInTick {
 		c.Active = false
+		// changesOf replaces a stream's builder when its definition changes, and only the current builder counts.
 		if a.streamChanges[c.Rel.ID] == c && c.Len() > 0 {
 			t.TakeStream(c)
 		}

@@ -95,18 +95,23 @@ func (a *Applier) findJob(e *log.Entry) *workers.Job {
 // chooseBehind chooses the tables whose changes in this tick a background job will write, and stores them in a.deferred and a.behind. The
 // tick's definitions have been applied already, so a table that the tick creates or rewrites can be chosen too.
 func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
-	left, indexed := a.findSlow(a.derived) // The code below adds to left every relation that goes to the background.
+	// The set left collects every relation that goes to the background. It begins with the relations that are created over existing topics.
+	// The set indexed has the tables that get a new index.
+	left, indexed := a.findSlow(a.derived)
 	hasSlowWork := a.size.isSlow || len(left)+len(indexed) > 0
 	usesBackground := len(a.behind) > 0 || hasSlowWork && a.mayFallBehind(entries[0].Position)
 	if !usesBackground {
 		return nil
 	}
+	// The relations that one table's changes use go to the background together. They go there if the append is slow, or if one of them is
+	// behind already or has a slow definition.
 	declared := maps.Clone(left)
 	for _, used := range a.findUsedRelations(entries) {
 		if a.size.isSlow || used.overlaps(a.behind) || used.overlaps(declared) || used.overlaps(indexed) {
 			maps.Copy(left, used)
 		}
 	}
+	// indexed keeps only the tables whose rows the tick does not change, so that the job only builds their index.
 	maps.DeleteFunc(indexed, func(id delta.RelationID, _ *catalog.Relation) bool { return left[id] != nil })
 	maps.Copy(left, indexed)
 	for id := range left {
@@ -148,9 +153,11 @@ func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
 			use(rel, false)
 		}
 	}
+	// The tick's catalog records may remove rejected records too.
 	for _, r := range a.derived.removals {
 		use(r.rejected, false)
 	}
+	// isProduced says, for each written topic, whether a producer writes to it, as opposed to SQL (e.Txn is not 0).
 	isProduced := map[log.TopicID]bool{}
 	for i := range entries {
 		e := &entries[i]
@@ -164,6 +171,8 @@ func (a *Applier) findUsedRelations(entries []log.Entry) (list []relationSet) {
 			continue
 		}
 		isLargeProducedStream := a.size.isLarge && produced && rel.Kind == catalog.Stream
+		// AsTable makes a keyed stream count as a table. Only a producer's changes are checked against foreign keys and may cascade, so only
+		// they use the connected tables.
 		if rel.AsTable().Kind == catalog.Table || isLargeProducedStream {
 			use(rel, produced && rel.Kind == catalog.Table)
 		}
@@ -243,6 +252,8 @@ func (s relationSet) listWithIndexes() (ids []delta.RelationID) {
 // commitAndDefer commits the tick's write batch, which lacks the changes of the tables in a.deferred. It then queues a background job in which
 // a second Applier writes those changes, and describes the job in t.Deferred.
 func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []log.Entry) error {
+	// ids lists what the job writes. A table that only gets a new index (a.derived.unchanged) is left out, so that its rows stay readable,
+	// and only that index is listed.
 	changed := maps.Clone(a.deferred)
 	maps.DeleteFunc(changed, func(id delta.RelationID, _ *catalog.Relation) bool { return a.derived.unchanged[id] != nil })
 	ids := changed.listWithIndexes()
@@ -256,6 +267,7 @@ func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []lo
 		omitted.End(err)
 		return err
 	}
+	// The job outlives the tick, so it gets its own copy of the entries. Their estimated size counts against the memory of the job queue.
 	entries = slices.Clone(entries)
 	write := &tick.DeferredWrite{Relations: slices.Collect(maps.Keys(changed)), Bytes: tick.Overhead, Written: omitted, Release: omitted.Hold()}
 	write.Declared = len(a.derived.declared) > 0
@@ -273,11 +285,13 @@ func (a *Applier) commitAndDefer(ctx context.Context, t *tick.Tick, entries []lo
 			a.o.BeforeStep(ctx, slices.Min(omitted.IDs))
 		}
 		err := second.writeOmitted(ctx, omitted.Omission, entries)
+		// The rows that come from a topic's earlier records are flushed, because retention may remove those records before a replay needs them.
 		if err == nil && write.Declared {
 			err = a.o.IgnoreShortage(a.o.Tables.Flush())
 		}
 		a.widths.learnEdits(a.o.Catalog.Current(), second.edits)
 		write.Edits, write.Large = second.edits, slices.Collect(maps.Values(second.touched))
+		// The heap's snapshot must stay open only if the changes of some table have to be read from its undo records.
 		if len(write.Large) == 0 {
 			write.Release()
 		}
@@ -312,12 +326,15 @@ func (a *Applier) keepAttachment(attachment any) any {
 // writeOmitted is the work of a background job. It applies entries to the tables and indexes listed in o, which the main Applier has left out
 // of its own write batch.
 func (a *Applier) writeOmitted(ctx context.Context, o heap.Omission, entries []log.Entry) (err error) {
+	// In this Applier, a.behind lists the relations that it writes (see owns). It keeps no rows of streams, because the main Applier or the
+	// tick's readers decode those.
 	a.edits, a.behind = map[delta.RelationID][]heap.Edit{}, relationSet{}
 	a.beginMeasuring(entries)
 	a.streams.areDropped = true
 	for _, id := range o.IDs {
 		a.behind[id], _ = a.o.Catalog.Current().ByID(id)
 	}
+	// If the job builds a table's new index, this Applier must own the table, even though o.IDs may list only the index.
 	for _, x := range a.derived.indexes {
 		if slices.Contains(o.IDs, x.index.ID) {
 			a.behind[x.rel.ID] = x.rel

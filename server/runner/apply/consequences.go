@@ -55,6 +55,7 @@ func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, e
 	if err != nil {
 		return nil, err
 	}
+	// e begins with the producer's change. find adds the changes that it causes, which are written only if all of them are valid.
 	e := &effects{effectList: newEffectList(a.o, effect{RecordChange: *c, old: old, now: c.Row}), a: a}
 	defer e.close()
 	err = e.find()
@@ -148,6 +149,7 @@ func (r removal) isRestricted() bool {
 // changes that fn adds to e.
 func (e *effects) eachRemoval(fn func(removal) error) error {
 	return e.each(func(f *effect) error {
+		// An insert removes no key.
 		if f.old == nil {
 			return nil
 		}
@@ -156,6 +158,7 @@ func (e *effects) eachRemoval(fn func(removal) error) error {
 			if !ok || len(fk.Key) == 0 { // A foreign key from an early release has no index (fk.Key is empty).
 				continue
 			}
+			// An update that keeps the referenced key removes nothing.
 			if f.now != nil {
 				if is, ok := rows.ParentKey(f.Relation, fk, f.now); ok && string(is) == string(key) {
 					continue
@@ -194,6 +197,7 @@ func (e *effects) eachChild(r removal, fn func(at []byte, child row.Row) error) 
 		if err != nil || child == nil {
 			continue
 		}
+		// The index does not reflect the changes in e, so the row may no longer reference the key.
 		if to, ok := rows.Refers(e.a.o.Catalog.Current(), r.child, r.fk, child); ok && string(to.Key) == string(r.key) {
 			err = fn(it.Value(), child)
 		}
@@ -227,6 +231,8 @@ func (e *effects) childAt(r removal, at []byte) (row.Row, error) {
 // applyAction adds to e the change that the ON DELETE or ON UPDATE action of fk makes to the referencing row r, whose primary key is at. The
 // parameter now is the referenced row after its update, or nil if that row was deleted.
 func (e *effects) applyAction(child, parent *catalog.Relation, fk *catalog.ForeignKey, at []byte, r, now row.Row) error {
+	// Consequence returns the row after the action, or nil if the action deletes it. The callback supplies a column's value for SET DEFAULT.
+	// c.Const is nil unless the default is a constant.
 	next, err := write.Consequence(child, parent, fk, r, now, func(column int) (row.Value, error) {
 		c := &child.Columns[column]
 		if c.Default != "" && c.Const == nil {
@@ -255,6 +261,7 @@ func (e *effects) applyAction(child, parent *catalog.Relation, fk *catalog.Forei
 	if string(change.Key) == string(at) {
 		return e.add(effect{RecordChange: change, old: r, now: next})
 	}
+	// The action changes the row's primary key. The new key must be free, and the change becomes a deletion and an insert.
 	_, taken, err := e.a.batch.Get(child.ID, change.Key)
 	if err == nil && !taken && comparesEffects(child) {
 		taken, err = e.supplies(rows.Reference{Parent: child, Key: change.Key})
@@ -281,6 +288,7 @@ func (e *effects) checkRestricted(r removal) error {
 		return err
 	}
 	refused := newViolationError(dependencyKey(r.fk.ID, r.key), fmt.Sprintf("deletion violates foreign key constraint %q on table %q", r.fk.Name, r.child.Name))
+	// If the producer's change is the only one in e, nothing has removed the referencing rows.
 	if e.count == 1 {
 		return refused
 	}
@@ -308,6 +316,7 @@ func (e *effects) checkRow(f *effect) error {
 			return newViolationError(dependencyKeyOf(fk, to), fmt.Sprintf("violates foreign key constraint %q", fk.Name))
 		}
 	}
+	// findViolation checks against the write batch. e.supplies lets it also accept a referenced row that only e has so far.
 	o, err := e.a.findViolation(&f.RecordChange, e.supplies)
 	if err != nil || o == nil {
 		return err
@@ -328,8 +337,10 @@ func (e *effects) supplies(to rows.Reference) (bool, error) {
 // because it does not have these changes yet.
 func (e *effects) removes(to rows.Reference) (bool, error) {
 	switch {
+	// The referenced table has been dropped, which findViolation reports.
 	case to.Parent == nil:
 		return false, nil
+	// The foreign key references the primary key.
 	case to.Index == 0:
 		f, err := e.last(to.Parent.ID, to.Key)
 		return f != nil && f.Row == nil, err

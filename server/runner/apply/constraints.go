@@ -145,6 +145,7 @@ func (a *Applier) storeBlocked(ws []blockedChange, b log.PartitionBatch) error {
 			}
 			w := ws[0]
 			w.fault = ingest.NewFault(index, a.it.Record(), w.fault.Reason)
+			// ws shrinks as it is stored, and its remaining changes are always the last entries of the wait list.
 			if err := a.waiting.store(len(a.waiting.entries)-len(ws), &w); err != nil {
 				return err
 			}
@@ -159,6 +160,7 @@ func (a *Applier) storeBlocked(ws []blockedChange, b log.PartitionBatch) error {
 
 // applyChecked applies a change with the ON DELETE and ON UPDATE actions that it causes, or returns the violation of a constraint that blocks it.
 func (a *Applier) applyChecked(c *ingest.RecordChange) (*violation, error) {
+	// The checks read the write batch, so it must have the buffered changes first.
 	if err := a.writeRuns(); err != nil {
 		return nil, err
 	}
@@ -190,6 +192,7 @@ func (a *Applier) findViolation(c *ingest.RecordChange, isBeingAdded func(to row
 		}
 	}
 	for fk, to := range rows.References(a.o.Catalog.Current(), rel, c.Row) {
+		// Parent is nil if the referenced table has been dropped.
 		exists := to.Parent != nil
 		if exists {
 			var err error
@@ -219,6 +222,7 @@ func dependencyKeyOf(fk *catalog.ForeignKey, to rows.Reference) string {
 // parentExists reports whether the row that the change c references through a foreign key will exist once c is applied. A row may reference
 // itself.
 func (a *Applier) parentExists(to rows.Reference, c *ingest.RecordChange) (bool, error) {
+	// own says that the foreign key references its own table. to.Index is 0 if it references the primary key, and otherwise a unique index.
 	own := to.Parent.ID == c.Relation.ID
 	if to.Index == 0 && own && string(to.Key) == string(c.Key) {
 		return true, nil
@@ -230,9 +234,11 @@ func (a *Applier) parentExists(to rows.Reference, c *ingest.RecordChange) (bool,
 	switch {
 	case !own:
 		return found, err
+	// A table that an earlier release has defined keeps that release's check, so that a replay gives the same rows.
 	case c.Relation.Mapping < catalog.ReferenceSemantics:
 		return parentExistsLegacy(to, c, found), err
 	}
+	// The value exists if the new row has it, or if another stored row does. The row that c replaces does not count.
 	return hasEntry(to, c.Row) || found && string(holder) != string(c.Key), err
 }
 
@@ -249,6 +255,7 @@ func (a *Applier) isReferenced(child *catalog.Relation, fk *catalog.ForeignKey, 
 			n--
 		}
 	}
+	// n may be negative, so stored entries are counted until they outnumber the removed references.
 	it := a.batch.StoredEntries(fk.ID, key, row.After(key))
 	for n <= 0 && it.Next() {
 		n++

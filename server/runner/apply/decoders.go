@@ -63,10 +63,12 @@ func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries 
 	records := 0
 	for i := range entries {
 		e := &entries[i]
+		// Skip SQL commits, appends whose rows are decoded already, and appends that change the catalog, for which snap is out of date.
 		if e.Txn != 0 || e.Attachment != nil || definesRelations(e) {
 			continue
 		}
 		for _, b := range e.Effective() {
+			// A keyed stream (Events) is left out, because applyKeyedStreamBatch decodes its batches row by row.
 			if rel, ok := d.snap.ByTopic(b.Partition.Topic); ok && rel.Kind == catalog.Stream && rel.Events == nil && b.Records >= minPooledBatch {
 				one := &decodedBatch{rel: rel, batch: b.Batch, place: ingest.Place{Topic: rel.Topic, Partition: b.Partition.Index, Position: e.Position}}
 				d.decoded[batchID{b.Partition, b.BaseOffset}] = one

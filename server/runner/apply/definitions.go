@@ -57,13 +57,16 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 		delete(a.codecs, before.ID)
 		delete(a.sqlReaders, before.ID)
 	}
+	// There is nothing to remove for a new relation, or in a replay of appends that the heap already has (a.batch is nil).
 	if a.batch == nil || before == nil {
 		return nil
 	}
+	// Events is set for a keyed stream.
 	if after == nil && before.Events != nil {
 		return a.dropEvents(before)
 	}
 	for x := range before.IndexesWithEntries() {
+		// An index stays only if the relation is still a table, and its new definition has that index.
 		if after != nil && after.Kind == catalog.Table && hasIndexEntries(after, x) {
 			continue
 		}

@@ -81,6 +81,7 @@ func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 // It skips the relations that another Applier writes. It reports whether it has read a topic.
 func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (hasRead bool, _ error) {
 	for _, x := range d.indexes {
+		// a.batch is nil in a replay of appends that the heap already has, and the index then exists.
 		if a.batch == nil || !a.owns(x.rel.ID) {
 			continue
 		}
@@ -99,6 +100,7 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 	// The records that a topic had before its relation was created are checked like a producer's records, even if SQL wrote them.
 	a.fromSQL = false
 	for _, rel := range d.declared {
+		// If a background job reads the stream's earlier records, the tick does not get their rows, and its readers decode them again (reread.go).
 		if rel.Kind == catalog.Stream {
 			a.streams.declared = append(a.streams.declared, rel)
 			a.streams.areDropped = a.streams.areDropped || !a.owns(rel.ID)
@@ -150,6 +152,7 @@ func (a *Applier) appendDeclared(list []*catalog.Relation, t *tick.Tick, created
 		return list, nil
 	}
 	rel, ok := a.o.Catalog.Current().ByID(created.ID) // This is the definition at the end of the append.
+	// A relation that replaces a rewritten relation (Replaces) does not read the topic's earlier records, and neither does a keyed stream.
 	if !ok || !rel.IsTableOrStream() || rel.Replaces != 0 || rel.Events != nil {
 		return list, nil
 	}

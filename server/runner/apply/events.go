@@ -22,9 +22,11 @@ func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBa
 	for i := range d.Changes {
 		c := &d.Changes[i]
 		c.Relation = rel.AsTable()
+		// A change without a row erases an event, which concerns only the heap here.
 		if c.Row != nil {
 			a.changesOf(rel).Add(c.Row, 1)
 		}
+		// a.batch is nil in a replay of appends that the heap already has. isOwned is false if another Applier writes the stream to the heap.
 		if a.batch != nil && isOwned {
 			if err := a.storeEvent(c); err != nil {
 				return err
@@ -52,6 +54,7 @@ func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 		c.OldKnown = true // Each revision has a heap key of its own, so there is no old row to read.
 		err = a.gather(c)
 	} else if err = a.writeRuns(); err == nil {
+		// The erased event is read back from the write batch, because its index entries are computed from its values.
 		var old []byte
 		if old, _, err = a.batch.Delete(table.ID, c.Key); old == nil {
 			return err

@@ -26,12 +26,14 @@ type indexProgress struct {
 func (a *Applier) fillIndex(added newIndex) error {
 	rel, x := added.rel, added.index
 	p := &indexProgress{relation: rel.ID, index: x.ID, rows: a.o.Tables.Stats(rel.ID).Rows}
+	// endFills may have to restore entries of a unique index at the end of the append, even if a session has built the index.
 	if x.Unique && p.rows > 0 {
 		a.newUnique = append(a.newUnique, newUnique{rel: rel, index: x})
 	}
 	if added.isStaged {
 		return nil
 	}
+	// Several Appliers may build indexes at once, and only the first one reports its progress.
 	a.indexInProgress.CompareAndSwap(nil, p)
 	defer a.indexInProgress.CompareAndSwap(p, nil)
 	return a.batch.Fill(x.ID, rel.ID, func(key, encoded []byte) ([][]byte, error) {
@@ -117,6 +119,7 @@ func (a *Applier) restoreEntry(u newUnique, key, encoded []byte) error {
 		return err
 	}
 	entry, ok := rows.Entry(u.rel, u.index, r)
+	// A row with a NULL in the index, or one that a partial index excludes, cannot have shared its entry with a duplicate.
 	if !ok {
 		return nil
 	}

@@ -61,6 +61,7 @@ func (a *Applier) mergeHistory(ctx context.Context, rel *catalog.Relation, pos l
 	var parts []*historyReader
 	for i, r := range ranges {
 		p := &historyReader{log: a.o.Log, partition: log.Partition{Topic: rel.Topic, Index: int32(i)}, until: pos, start: r.start}
+		// GivenUp makes the reader include the records below the partition's start offset that are still stored.
 		p.reader = record.NewReader(p.log, p.partition, r.start, r.end).GivenUp()
 		p.reader.LimitReads(a.o.PieceBytes() / len(ranges))
 		if err := p.advance(ctx); err != nil {
@@ -84,6 +85,7 @@ func (a *Applier) mergeHistory(ctx context.Context, rel *catalog.Relation, pos l
 		if first == nil {
 			return a.resolveBlocked()
 		}
+		// The next batch belongs to another append, so the changes that constraints have blocked in the previous append are decided first.
 		if a.at != first.at {
 			if err := a.resolveBlocked(); err != nil {
 				return err
@@ -127,6 +129,7 @@ type historyReader struct {
 // records from before the erasure.
 func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.ErasedRecords) (log.PartitionBatch, error) {
 	left := *p.current
+	// An erasure concerns only the records before it. erased.Last is the Position of the topic's last erasure, or zero if it has none.
 	if erased.Last.IsZero() || erased.Last.Less(p.at) {
 		return left, nil
 	}
@@ -181,6 +184,7 @@ func (p *historyReader) advance(ctx context.Context) error {
 			continue
 		}
 		if !b.Control() {
+			// Cut leaves out the batch's records that are outside the range of offsets.
 			cut, err := p.reader.Cut()
 			p.current = &cut
 			return err

@@ -37,6 +37,7 @@ func (a *Applier) loadForks() []log.Fork {
 // appendAbandoned adds to parts, for each stream with a watermark, an entry which says that all open Kafka transactions have ended. It does so
 // only if e is the first append after a restore from a backup, because the log has no commit or abort markers for those transactions.
 func (a *Applier) appendAbandoned(parts []ivm.Append, e *log.Entry) []ivm.Append {
+	// f.At.After is the sequence number of the last append that the restore has kept.
 	if !slices.ContainsFunc(a.loadForks(), func(f log.Fork) bool { return f.At.After+1 == e.Position.Sequence }) {
 		return parts
 	}
@@ -63,6 +64,7 @@ func appendTxnEvents(parts []ivm.Append, snap *catalog.Snapshot, e *log.Entry) [
 			if err != nil || !b.Transactional() {
 				break
 			}
+			// A control batch is a transaction's end marker. It is an abort unless e.Commits lists that transaction.
 			event := ivm.TxnWrites
 			if b.Control() {
 				event = ivm.TxnAborts

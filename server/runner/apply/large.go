@@ -46,6 +46,7 @@ const smallTransaction = 32
 func isUnbounded(e *log.Entry) bool {
 	records := int64(0)
 	for _, r := range e.Commits {
+		// The offsets from the transaction's first record to its commit marker bound the number of its records.
 		records += r.Marker - r.First
 	}
 	return records > smallTransaction || definesRelations(e)
@@ -63,6 +64,7 @@ const heapCost = 8
 // than Options.LargeTick records. The thresholds for SQL are lower, because SQL writers wait for a table's background jobs, whereas producers
 // could add jobs so fast that the table never catches up.
 func (a *Applier) isSlow(e *log.Entry) bool {
+	// e.Txn is 0 unless the append is a SQL commit.
 	if isLarge := a.isLarge(e); isLarge || e.Txn == 0 {
 		return isLarge
 	}
@@ -72,6 +74,7 @@ func (a *Applier) isSlow(e *log.Entry) bool {
 		}
 		return heapCost
 	})
+	// A SQL commit is slow if its records are in earlier appends (e.Commits), or if it has too many rows or bytes.
 	return len(e.Commits) > 0 || cost > int64(a.o.SlowRows)*heapCost || batchBytes(e) > txn.SlowBytes
 }
 

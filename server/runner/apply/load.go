@@ -19,6 +19,8 @@ import (
 // applyAttachedTables applies the changes of tables from the typed rows that SQL has attached to an append, and reports whether it could. It
 // leaves out the rows of streams, because the attachment lacks their partitions and offsets. attached may be nil.
 func (a *Applier) applyAttachedTables(e *log.Entry, attached *ingest.Decoded) (done bool, err error) {
+	// The write buffer is not used in a replay (a.batch is nil). Nor is it used if the transaction has written rejected records, which are
+	// stored only when its records are decoded.
 	if tx, ok := e.Attachment.(*txn.Committed); ok && a.batch != nil && !slices.Contains(tx.Relations(), ingest.Rejections.ID) {
 		return true, a.loadWriteBuffer(tx)
 	}
@@ -35,6 +37,7 @@ func (a *Applier) loadWriteBuffer(tx *txn.Committed) (err error) {
 	}
 	snap := a.o.Catalog.Current()
 	for _, id := range tx.Relations() {
+		// The first case skips dropped relations, streams, and the tables that another Applier writes.
 		switch rel, ok := snap.ByID(id); {
 		case !ok, !rel.Keyed(), !a.owns(id):
 		// A large append writes sorted files directly. It cannot if the write batch already has rows of the table, which come from the earlier

@@ -29,6 +29,7 @@ func (a *Applier) expireRejected(streams map[delta.RelationID]map[int32]int64) e
 		if !ok || !a.owns(rejected.ID) {
 			continue
 		}
+		// In a replay the heap has these deletions already, so the table is only listed as changed.
 		if a.batch == nil {
 			a.touched[rejected.ID] = rejected
 			continue

@@ -37,6 +37,7 @@ func (a *Applier) beginTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	isSlowTransaction := a.size.isSlow && len(e.Commits) > 0
 	readsEarlierData := len(derived.indexes)+len(derived.declared) > 0
 	t.IsLong = a.size.isLarge || isSlowTransaction || readsEarlierData
+	// A replay repeats the background writes that a crash has interrupted. Any other tick may start new background writes.
 	if a.batch == nil {
 		err = a.replayOmitted(ctx, entries)
 	} else {
@@ -62,6 +63,7 @@ func (a *Applier) applyAppend(ctx context.Context, t *tick.Tick, entries []log.E
 	if err != nil {
 		return err
 	}
+	// The applier expires rejected records itself. The orders to expire the errors of views and the rows of streams go to the tick's readers.
 	if orders := a.ordersOf(e); orders.ExpiresFailures() || len(orders.Expire) > 0 {
 		t.Orders.Faults, t.Orders.Expire = orders.Faults, orders.Expire
 	}
@@ -75,9 +77,11 @@ func (a *Applier) applyAppend(ctx context.Context, t *tick.Tick, entries []log.E
 // (see owns).
 func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	a.at, a.fromSQL = e.Position, e.Txn != 0
+	// An append with orders has no records of tables or streams.
 	if orders := a.ordersOf(e); orders.ExpiresFailures() {
 		return a.expireRejected(orders.Rejected)
 	}
+	// The writer may have attached the decoded rows to the append. If they lack some of its records (Incomplete), all records are decoded.
 	attached, _ := e.Attachment.(*ingest.Decoded)
 	if attached != nil && attached.Incomplete {
 		attached = nil
@@ -89,6 +93,7 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	if err != nil {
 		return err
 	}
+	// The records that the attachment has not covered are decoded from the log.
 	snap := a.o.Catalog.Current()
 	mustDecode := func(topic log.TopicID) bool {
 		rel, ok := snap.ByTopic(topic)
@@ -112,6 +117,7 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 		}
 		return nil
 	})
+	// If the tables' changes have come from SQL's attachment, no constraint has blocked any of them.
 	if err != nil || tablesDone {
 		return err
 	}
@@ -254,6 +260,7 @@ func (a *Applier) applyRowChanges(cs []ingest.RecordChange, b log.PartitionBatch
 			a.touch(c.Relation)
 			continue
 		}
+		// passes[i] says that screen has found cs[i] to satisfy the constraints. passes is nil if the batch was not screened.
 		isUnchecked := produced && (passes == nil || !passes[i])
 		o, err := a.applyChange(c, isUnchecked)
 		if err != nil {

@@ -23,6 +23,7 @@ func (a *Applier) removeRetried(rel *catalog.Relation, copies []ingest.Retried) 
 	if !ok {
 		return nil
 	}
+	// In a replay the heap has these deletions already, so the table is only listed as changed.
 	if a.batch == nil {
 		a.touched[rejected.ID] = rejected
 		return nil
@@ -39,6 +40,7 @@ func (a *Applier) removeRetried(rel *catalog.Relation, copies []ingest.Retried) 
 		r, err := rows.Decode(rejected, encoded)
 		const keyColumn, valueColumn = 1, 2 // These are indexes in catalog.RejectedColumns.
 		if err == nil && r[keyColumn] == ingest.Readable(c.Key) && r[valueColumn] == ingest.Readable(c.Value) {
+			// A change without a row is a deletion.
 			err = a.writeRow(&ingest.RecordChange{Relation: rejected, Key: key})
 		}
 		if err != nil {
@@ -55,6 +57,7 @@ func noteErasures(t *tick.Tick, records []*catalog.Record) {
 		return r.Erasure == nil && (r.Relation == nil || r.Relation.Kind != catalog.MaterializedView)
 	})
 	for _, r := range records {
+		// Of is the definition of the relation from which the key is erased.
 		if e := r.Erasure; e != nil && e.Of != nil {
 			t.Erasures = append(t.Erasures, e)
 		}

@@ -27,6 +27,7 @@ const editOverhead = 128
 // gather buffers a change, so that writeRuns can sort and write it together with the other changes of its table.
 func (a *Applier) gather(c *ingest.RecordChange) error {
 	r := a.runs[c.Relation.ID]
+	// All changes in a run must have the same definition of their table.
 	isRedefined := r != nil && r.rel.Version != c.Relation.Version
 	if isRedefined || a.gatheredBytes > a.o.PieceBytes() {
 		if err := a.writeRuns(); err != nil {
@@ -40,6 +41,7 @@ func (a *Applier) gather(c *ingest.RecordChange) error {
 	}
 	r.Add(a.batch.Position(), heap.Edit{Key: c.Key, Row: c.Encoded, Old: c.Old}, c.OldKnown)
 	a.gatheredBytes += len(c.Key) + len(c.Encoded)
+	// Only a tick that may have any number of rows also counts the old rows and the overhead.
 	if a.size.isUnbounded {
 		a.gatheredBytes += len(c.Old) + editOverhead
 	}
@@ -78,6 +80,7 @@ func (a *Applier) writeRow(c *ingest.RecordChange) (err error) {
 		e.Old, _, err = a.batch.Delete(c.Relation.ID, e.Key)
 	} else {
 		e.Old, _, err = a.batch.Set(c.Relation.ID, e.Key, e.Row)
+		// A change that a foreign key has blocked may reference this row.
 		a.unblock(c.Relation.ID, e.Key)
 	}
 	if err != nil {
@@ -88,6 +91,7 @@ func (a *Applier) writeRow(c *ingest.RecordChange) (err error) {
 
 // noteWritten follows the write of row changes to the batch: it adds them to the tick, and updates the table's indexes. It keeps the slice.
 func (a *Applier) noteWritten(rel *catalog.Relation, edits []heap.Edit) error {
+	// Deleting a row that does not exist changes nothing.
 	edits = slices.DeleteFunc(edits, func(e heap.Edit) bool { return e.Old == nil && e.Row == nil })
 	a.keepEdits(rel, edits)
 	indexes := indexesOf(rel)

@@ -35,6 +35,7 @@ func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 	if len(cs) < minScreenedChanges || !cs[0].Relation.Constrained() || !a.canScreen(cs) {
 		return nil, nil
 	}
+	// The map all has the lookups of each constraint, by the constraint's id. The function need adds a key that one change must look up.
 	rel, snap, all := cs[0].Relation, a.o.Catalog.Current(), map[delta.RelationID]*lookups{}
 	need := func(constraint delta.RelationID, where lookups, key []byte, change int) {
 		l := all[constraint]
@@ -53,6 +54,7 @@ func (a *Applier) screen(cs []ingest.RecordChange) (passes []bool, err error) {
 			need(x.ID, lookups{table: rel.ID, index: x.ID, unique: true}, entry, i)
 		}
 		for fk, to := range rows.References(snap, rel, cs[i].Row) {
+			// The batch is not screened if the referenced table has been dropped, or if the foreign key has no id to serve as its key in the map all.
 			if to.Parent == nil || fk.ID == 0 {
 				return nil, nil
 			}
@@ -73,6 +75,7 @@ func (a *Applier) canScreen(cs []ingest.RecordChange) bool {
 	referred := false
 	for _, fk := range rows.Referring(a.o.Catalog.Current(), cs[0].Relation) {
 		referred = true
+		// A foreign key references a unique index, whose values any update may change.
 		if fk.Index != 0 {
 			return false
 		}
@@ -90,11 +93,14 @@ func (a *Applier) canScreen(cs []ingest.RecordChange) bool {
 // lookUp checks one UNIQUE or FOREIGN KEY constraint for the changes cs, by reading the keys in l. It sets passes[i] to false if the
 // constraint might reject cs[i], so that the caller checks that change individually.
 func (a *Applier) lookUp(l *lookups, cs []ingest.RecordChange, passes []bool) error {
+	// The lookup reads the write batch, so the table's buffered changes must be written first.
 	if a.runs[l.table] != nil {
 		if err := a.writeRuns(); err != nil {
 			return err
 		}
 	}
+	// The callback runs once for each distinct key. same identifies the changes that need the key, and value is nil if the key is absent. In
+	// an index, value is the primary key of the row that has the entry. A foreign key is satisfied if the key exists.
 	return a.batch.LookUp(l.table, l.index, l.keys, func(same []heap.SortKey, value []byte) {
 		isCertain := value != nil
 		// A unique value is safe only if all changes that write it are changes of one row, and no other row has it in the index.

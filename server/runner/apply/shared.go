@@ -34,6 +34,7 @@ type commonEnds struct {
 // refresh recomputes c.topics, the topics whose appends end a tick, if the catalog has changed.
 func (c *commonEnds) refresh(o *tick.Options) {
 	snap := o.Catalog.Current()
+	// A node outside a cluster needs these topics only if its database has partial results of shards.
 	if c.snap == snap || !o.Replicated && !hasPartials(snap) {
 		return
 	}
@@ -47,6 +48,7 @@ func (c *commonEnds) refresh(o *tick.Options) {
 		if partials, ok := snap.Partials(); ok && view.Staged() && view.Stage.Streams {
 			c.topics[partials.Topic] = true
 		}
+		// Only a view with emit = 'on_window_close' (Final) or a temporal join has triggers, and they matter only in a cluster.
 		dependsOnOrder := view.Final || view.Temporal
 		if !dependsOnOrder || o.WithoutViews || !o.Replicated {
 			continue
@@ -56,6 +58,7 @@ func (c *commonEnds) refresh(o *tick.Options) {
 			streams = triggersOf(o, view, snap)
 		}
 		c.triggers[view] = streams
+		// A trigger may itself be a view, so the topics are those of the tables and streams from which it is computed.
 		for _, id := range streams {
 			if in, ok := snap.ByID(id); ok {
 				for _, source := range snap.WithSources(in) {
@@ -80,6 +83,7 @@ func triggersOf(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot)
 // compileIfValid compiles a view in order to inspect its program. It returns nil if the view does not compile.
 func compileIfValid(o *tick.Options, view *catalog.Relation, snap *catalog.Snapshot) (program *ivm.Program) {
 	_ = errs.Guard(func() error {
+		// The program is never run, so the callback that would execute its query does nothing. Guard turns a panic into an error.
 		p, err := o.Compile(view, snap, func(context.Context, plan.Node, log.Position, func(row.Row) error) error { return nil })
 		if err == nil {
 			program = p
@@ -96,6 +100,8 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	if !a.o.Replicated {
 		return a.noteAnnouncements(t, last)
 	}
+	// A shared cut is a record of the time topic, a change of the catalog, the end of a log that never grows, or a Position from which a
+	// publication resumes.
 	endsFrozenLog := a.o.Frozen && last.Position == a.o.Log.End()
 	t.Moment.Shared = endsFrozenLog || a.hasPublishedView(last.Position)
 	for _, b := range last.Batches {

@@ -44,6 +44,7 @@ func (a *Applier) endsTick(e *log.Entry) bool {
 
 // spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as CountNextTick.
 func (a *Applier) spanOf(t *tick.Tick, entries []log.Entry) (s tick.Span) {
+	// A tick whose changes may reach the views in several parts is never merged with other ticks.
 	isUnboundedInBackground := a.size.isUnbounded && t.Deferred != nil
 	inParts := a.size.isLarge || t.Parts != nil || isUnboundedInBackground
 	s.IsMergeable = !inParts

@@ -106,11 +106,13 @@ func (s *StagedIndex) catchUp(proceed func() error, check func(row.Row, bool) er
 	}
 	defer func() { _ = snap.Close() }() // The snapshot was only read.
 	add := func(key, encoded []byte) error {
+		// encoded is nil for a deleted row, which gets no entries.
 		if err := proceed(); err != nil || encoded == nil {
 			return err
 		}
 		return s.add(key, encoded, check)
 	}
+	// s.at stays zero if this call fails, which marks the entries as incomplete.
 	s.at = log.Position{}
 	if !from.IsZero() {
 		err = s.applyChanges(snap, from, add)
@@ -129,6 +131,7 @@ func (s *StagedIndex) catchUp(proceed func() error, check func(row.Row, bool) er
 }
 
 func (s *StagedIndex) fill(snap *heap.Snapshot, add func(key, encoded []byte) error) error {
+	// The entries from an earlier attempt are discarded first.
 	if s.progress.done.Load() > 0 {
 		if err := s.entries.Discard(); err != nil {
 			return err
@@ -199,6 +202,7 @@ func (s *StagedIndex) remove(key, encoded []byte) error {
 		return err
 	}
 	for _, entry := range rows.Entries(s.rel, s.index, r, key) {
+		// In a unique index, the entry stays if it now belongs to another row.
 		isOthers, err := s.findOther(entry, key)
 		if err == nil && !isOthers {
 			err = s.entries.Delete(entry)
@@ -242,6 +246,7 @@ func (a *Applier) adoptStaged(rel *catalog.Relation, x *catalog.Index) (bool, er
 	if s == nil {
 		return false, nil
 	}
+	// The flag is set before the lock is taken, so that a running CatchUp stops and releases the lock.
 	wasReleased := s.ended.Swap(true)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -249,6 +254,7 @@ func (a *Applier) adoptStaged(rel *catalog.Relation, x *catalog.Index) (bool, er
 		return false, nil
 	}
 	if !s.at.IsZero() && bytes.Equal(describeEntries(s.rel, s.index), describeEntries(rel, x)) {
+		// This last update must not be interrupted, so its first callback never fails. It checks the rows only for duplicates.
 		err := s.catchUp(func() error { return nil }, func(_ row.Row, isDuplicate bool) error {
 			if isDuplicate {
 				return errDuplicate

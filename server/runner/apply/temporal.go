@@ -45,6 +45,7 @@ func (t *temporalTopics) refresh(o *tick.Options) {
 		if view.AppendOnly && view.Retention > 0 && (t.leastRetention == 0 || view.Retention < t.leastRetention) {
 			t.leastRetention = view.Retention
 		}
+		// Final is set for a view with emit = 'on_window_close'. An internal view is one that each shard computes for another view.
 		if (view.Temporal || view.Final) && !view.Internal() {
 			for _, in := range t.inputsOf(view) {
 				t.add(in, in.OnlyAdds())

@@ -37,6 +37,7 @@ func (a *Applier) applyCycles(l *waitList) error {
 		for _, j := range suppliers {
 			needed[j] = append(needed[j], i)
 		}
+		// Change i still violates a constraint. It is excluded, and the changes that rely on it are checked again.
 		if o != nil {
 			in[i] = false
 			queue = append(queue, needed[i]...)
@@ -65,6 +66,7 @@ func (a *Applier) assumeAdded(l *waitList, i int) (bool, error) {
 		return false, nil
 	}
 	w, err := l.load(i)
+	// A deletion adds nothing that another row could reference.
 	if err != nil || w.change.Row == nil {
 		return false, err
 	}
@@ -94,6 +96,7 @@ func (a *Applier) checkInCycle(l *waitList, i int, assumed []bool) (suppliers []
 		return nil, nil, err
 	}
 	o, err := a.findViolation(w.change, func(to rows.Reference) (bool, error) {
+		// The reference is to a unique index, or to the parent table's primary key if to.Index is 0.
 		j, found, err := l.find(bySupplied, dependencyKey(cmp.Or(to.Index, to.Parent.ID), to.Key))
 		if !found || !assumed[j] {
 			return false, err

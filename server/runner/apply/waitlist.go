@@ -160,6 +160,7 @@ func (l *waitList) load(i int) (*blockedChange, error) {
 		*field = readNullable(&d)
 	}
 	w.fault.Reason = string(readNullable(&d))
+	// A deletion has no row to decode.
 	if err := d.Err(); err != nil || c.Encoded == nil {
 		return w, err
 	}
@@ -186,6 +187,7 @@ func readNullable(d *varint.Decoder) []byte {
 // block records that change i is blocked by the row, unique value or reference that the key at identifies. takeUnblocked returns the change
 // once that obstacle has changed.
 func (l *waitList) block(i int, at string) error {
+	// Change i becomes the head of the key's linked list. find returns -1 if the list is empty, which is stored as 0.
 	earlier, _, err := l.find(byViolation, at)
 	l.entries[i].earlier = uint32(earlier + 1)
 	l.set(byViolation, at, i)
