@@ -195,6 +195,7 @@ func (b *Buffer) Trim(consumed func(delta.RelationID) schedule.Tick) {
 	defer b.mu.Unlock()
 	for id, q := range b.mu.queues {
 		n := q.indexAfter(consumed(id))
+		// A cached result is dropped if its range begins with one of the n chunks that are removed.
 		q.cachedJoins = slices.DeleteFunc(q.cachedJoins, func(j *cachedJoin) bool { return n > 0 && j.first.Tick <= q.chunks[n-1].Tick })
 		b.free(q.chunks[:n])
 		if q.chunks = q.chunks[n:]; len(q.chunks) == 0 {
@@ -232,6 +233,7 @@ func (b *Buffer) Usage() (memory, disk int64, freed <-chan struct{}) {
 
 // Close removes all chunks. The Buffer must not be used afterwards.
 func (b *Buffer) Close() {
+	// With the greatest tick number, Trim removes every chunk.
 	b.Trim(func(delta.RelationID) schedule.Tick { return ^schedule.Tick(0) })
 	b.RemoveFiles()
 }

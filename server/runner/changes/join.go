@@ -55,6 +55,7 @@ func (b *Buffer) Join(chunks []*Chunk) (*Joined, error) {
 	b.mu.Lock()
 	q := b.mu.queues[first.relation]
 	i := slices.IndexFunc(q.cachedJoins, func(j *cachedJoin) bool { return j.first == first && j.last == last })
+	// A new entry evicts the oldest ones. Its result is computed on first use, after the lock has been released.
 	if i < 0 {
 		kept := keptJoins
 		if SizeOf(chunks) > b.o.Memory {
@@ -108,6 +109,7 @@ func concatenate(list []delta.Delta) (d delta.Delta, err error) {
 	if len(list) == 1 {
 		return d, nil
 	}
+	// Nil weights mean that every row has the weight 1, so the result needs weights only if some part has them.
 	d.From, d.Weights = list[0].From, nil
 	weighted := slices.ContainsFunc(list, func(part delta.Delta) bool { return part.Weights != nil })
 	records := make([]arrow.Record, len(list))
@@ -156,6 +158,7 @@ func JoinArrivals(chunks []*Chunk) []ivm.Append {
 		return chunks[0].Arrivals
 	}
 	var all []ivm.Append
+	// For each stream, the map before has the number of rows in the earlier chunks, and the map reached has the highest row number so far.
 	before, reached := map[delta.RelationID]int{}, map[delta.RelationID]int{}
 	for _, c := range chunks {
 		for _, a := range c.Arrivals {
