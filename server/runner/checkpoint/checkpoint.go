@@ -177,6 +177,7 @@ func FindDamagedManifest(fs vfs.FS, dir string) error {
 
 // FindDamage checks the manifests like FindDamagedManifest, and also verifies the checksums of every view's files.
 func FindDamage(fs vfs.FS, dir string) error {
+	// readSaved verifies the view's own file. The pieces of a large state are verified only as they are read, so discard reads them all.
 	discard := func(s State) (err error) {
 		if s.pieces.list != nil {
 			_, err = io.Copy(io.Discard, s)
@@ -203,6 +204,7 @@ func inspectManifests(fs vfs.FS, dir string, inspect func(folder string, m *mani
 		switch {
 		case m != nil:
 			err = inspect(folder, m)
+		// The folder has no manifest.
 		case err == nil:
 			incomplete++
 		}

@@ -68,6 +68,8 @@ type circuitFile struct {
 // serialize copies the view's state, so that finish can later write the file while the view runs. The view must be between two steps.
 func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	f.evicted = c.Store != nil
+	// A small state that is wholly in memory is buffered. f.packs is already set if the Writer has registered the view's partitions for
+	// saving in advance.
 	if f.packs == nil && !f.evicted && c.Program.Memory() < cmp.Or(c.LargeFrom, minIndexedBytes) {
 		return errs.Guard(func() error { return c.Program.Circuit.Checkpoint(&f.state) })
 	}
@@ -181,6 +183,7 @@ type State struct {
 func readSaved(fs vfs.FS, path string, sum uint64, read func(State) error) error {
 	return readSummed(fs, path, sum, func(file io.Reader) error {
 		r := bufio.NewReader(file)
+		// A file that does not begin with indexMagic holds the serialized state itself.
 		if start, _ := r.Peek(len(indexMagic)); string(start) != indexMagic {
 			info, err := fs.Stat(path)
 			if err != nil {
@@ -198,6 +201,7 @@ func readSaved(fs vfs.FS, path string, sum uint64, read func(State) error) error
 		s.Size = s.pieces.size()
 		for _, name := range slices.Sorted(maps.Keys(index.Store)) {
 			s.Store = append(s.Store, fs.PathJoin(path+storeSuffix, name))
+			// A lack of file descriptors or disk space is not damage.
 			if d, err := describeStoreFile(fs, s.Store[len(s.Store)-1]); vfs.Scarce(err) {
 				return err
 			} else if err != nil || d != index.Store[name] {

@@ -148,6 +148,7 @@ func (w *pieceWriter) Store(write func(io.Writer) error) (processors.Saved, erro
 	if err := w.endPiece(); err != nil {
 		return nil, err
 	}
+	// The new pieces are collected in an empty list, and the checkpoint's own list is put back at the end.
 	written := w.list
 	w.list = nil
 	defer func() { w.list = written }()

@@ -147,6 +147,7 @@ func (w *Writer) serialize(f *circuitFile, c Circuit) error {
 	w.mu.room -= int64(f.state.Len())
 	isFull := w.mu.room < 0
 	w.mu.Unlock()
+	// Only a small state is written early, which frees its buffer. A large state (f.packs) is in its pack files already.
 	if isFull && f.packs == nil {
 		return f.finish(w.fs)
 	}
@@ -176,6 +177,7 @@ func (w *Writer) Commit(root string, at log.Position) (*Checkpoint, error) {
 	if err := m.write(w.fs, w.dir); err != nil {
 		return nil, err
 	}
+	// An incomplete checkpoint may have left a folder with the final name.
 	if err := w.fs.RemoveAll(c.dir); err != nil {
 		return nil, err
 	}
