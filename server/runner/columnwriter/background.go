@@ -62,10 +62,12 @@ func (c *Writer) Divide(ctx context.Context, t *tick.Tick) ([]*DeferredChanges, 
 	if err := c.catchUp(ctx, t); err != nil {
 		return nil, err
 	}
+	// Usually nothing goes to the background: the applier has deferred no write, no relation is behind, and no stream has slow changes.
 	if t.Deferred == nil && len(c.behind) == 0 && !c.mayDeferStreams(t) {
 		return nil, nil
 	}
 	slow := c.divideSlow(t)
+	// A relation with slow work in this tick shares the job for that work. Any other relation that is behind gets a job of its own.
 	for id, rel := range c.behind {
 		if r := slow[id]; r != nil {
 			c.move(t, rel, r)
@@ -103,6 +105,7 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 		if c.queue.Last(id) == nil {
 			delete(c.behind, id)
 			delete(c.lastSmallJob, id)
+			// The main tracker follows the stream's watermark again, which the background jobs have done meanwhile.
 			c.tracker().Reclaim(id)
 		}
 	}
@@ -113,12 +116,14 @@ func (c *Writer) catchUp(ctx context.Context, t *tick.Tick) error {
 // before the tick is applied.
 func (c *Writer) needsAtOnce(t *tick.Tick, id delta.RelationID) bool {
 	isThisRelation := func(rel *catalog.Relation) bool { return rel != nil && rel.ID == id }
+	// The changes of a table in t.Large are read from the heap's undo records by Apply itself.
 	if slices.ContainsFunc(t.Large, isThisRelation) {
 		return true
 	}
 	if slices.ContainsFunc(listSlowStreams(t), isThisRelation) && !c.mayDeferStreams(t) {
 		return true
 	}
+	// A change of the relation's definition must follow its earlier rows.
 	return slices.ContainsFunc(t.Changed, func(d tick.Definition) bool { return isThisRelation(d.Before) })
 }
 
@@ -223,6 +228,7 @@ func (r *DeferredChanges) End(failure error) {
 func (c *Writer) Start(ctx context.Context, r *DeferredChanges, readers Readers, end func(error)) {
 	jobWriter := &Writer{o: c.o, replay: c.replay, readers: readers, decoders: map[delta.RelationID]*tableDecoder{}, background: r.columns}
 	c.unstarted = nil
+	// A small job has only the ordinary changes of one stream that is behind, so that stream is its only key.
 	isSmall := r.tick.Deferred == nil && !r.hasSlowStreams && len(r.streams) > 0
 	keys := r.relations
 	// A checkpoint waits only for the jobs in this queue. This job therefore also takes the keys of the applier's job, which it waits for.
@@ -266,6 +272,7 @@ func (c *Writer) applyDeferred(ctx context.Context, r *DeferredChanges) error {
 			return err
 		}
 	}
+	// The changes that remain in t are applied as its last part. The rows of a relation over an existing topic are then saved.
 	if err := c.applyPartOf(ctx, t, t); err != nil || !r.isDeclared() {
 		return err
 	}
@@ -293,6 +300,7 @@ func (c *Writer) applyEditsInBackground(ctx context.Context, part *tick.Tick) er
 		if rel.Kind != catalog.Table {
 			continue
 		}
+		// The edits are divided evenly, so that a write has about bytesPerTurn at most.
 		turns := int(tick.EditBytes(edits...)/bytesPerTurn) + 1
 		for chunk := range slices.Chunk(edits, min(editsPerTurn, len(edits)/turns+1)) {
 			if err := c.o.RetryColumnWrite(ctx, func() error { return c.background.Apply(c.columnEdits(rel, chunk, true)) }); err != nil {

@@ -31,6 +31,7 @@ func listErasedStreams(t *tick.Tick) (list []*catalog.Relation) {
 // eraseEvents removes the events of a tick's erased keys from the column store, except in the streams that are left to the background.
 func (c *Writer) eraseEvents(ctx context.Context, t *tick.Tick) error {
 	for rel, keys := range catalog.KeysByRelation(t.Erasures) {
+		// Only a keyed stream (Events) has events to erase. The Writer of a background job has an empty c.behind, so it skips no such stream.
 		if _, exists := t.Catalog.ByID(rel.ID); !exists || rel.Events == nil || c.behind[rel.ID] != nil {
 			continue
 		}
@@ -51,6 +52,7 @@ func (c *Writer) selectErased(t *tick.Tick, rel *catalog.Relation, keys catalog.
 		erased.Meet(d.Key)
 		return nil
 	})
+	// The Selection reads only the key's column. Each value is decoded into its place in an otherwise empty row, which erased.Has tests.
 	key, event := rel.Events.Key, make(row.Row, len(rel.Columns))
 	schema := &row.Schema{Columns: rel.RowSchema().Columns[key : key+1]}
 	return columnar.Selection{Column: key, Has: func(column arrow.Record, i int) bool {

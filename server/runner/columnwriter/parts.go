@@ -49,7 +49,7 @@ func (c *Writer) applyTableParts(ctx context.Context, t *tick.Tick, tables *heap
 	}
 	for _, rel := range t.Large {
 		if now, ok := t.Catalog.ByID(rel.ID); !ok || now != rel && now.Version != rel.Version {
-			continue // The same append has dropped the table.
+			continue // The same append has dropped the table, or replaced this version of its definition.
 		}
 		apply := func(edits []heap.Edit, last bool) error {
 			if last {
@@ -116,6 +116,7 @@ func (c *Writer) readChanges(tables *heap.Snapshot, id delta.RelationID, t *tick
 	if !c.mayHaveParts(t) {
 		fn = heap.OnlyChanged(fn)
 	}
+	// For a tick of one append, WritesAt avoids sorting the changes.
 	if t.To.Sequence == t.From.Sequence+1 {
 		return tables.WritesAt(id, t.To, fn)
 	}

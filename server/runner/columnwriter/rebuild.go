@@ -60,6 +60,7 @@ func (c *Writer) rebuildColumnsOf(ctx context.Context, rel *catalog.Relation, at
 	apply := func(change columnar.RelationChange) error {
 		return c.o.RetryColumnWrite(ctx, func() error { return c.o.Columnar.ApplyPart(at, change) })
 	}
+	// The old copy is dropped, and the heap's rows are then added in parts of bounded size.
 	if err := apply(columnar.RelationChange{Relation: rel.ID, Drop: true}); err != nil {
 		return err
 	}

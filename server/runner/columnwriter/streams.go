@@ -78,6 +78,7 @@ func (c *Writer) applyStreamsInBackground(ctx context.Context, r *DeferredChange
 		finish = r.columns.Apply
 	}
 	for id, progress := range r.streams {
+		// progress advances the stream's watermark. The stream's rows and its expirations are then applied in one write.
 		progress.Take(t.Catalog, &t.Moment, t.Deltas)
 		last := []columnar.RelationChange{streamChange(t, id)}
 		for _, change := range r.expirations {
@@ -95,6 +96,7 @@ func (c *Writer) applyStreamsInBackground(ctx context.Context, r *DeferredChange
 // streamChange returns the change that the rows in a tick's Deltas make to a stream in the column store.
 func streamChange(t *tick.Tick, id delta.RelationID) columnar.RelationChange {
 	rows := t.Deltas[id].Rows
+	// The column store keeps the record, so it gets a reference of its own.
 	if rows != nil {
 		rows.Retain()
 	}

@@ -73,6 +73,7 @@ func addEdits(t *tick.Tick, c *tick.Changes, edits []heap.Edit) error {
 // from before these changes, so that it need not search for an existing row when a key is inserted.
 func (c *Writer) columnEdits(rel *catalog.Relation, edits []heap.Edit, exact bool) columnar.RelationChange {
 	d := c.decoderOf(rel)
+	// With Edits, the store requires Rows and Keys to be empty but not nil. Rows then only gives the schema.
 	return columnar.RelationChange{Relation: rel.ID, Rows: d.empty, Keys: [][]byte{}, Decode: d.decode, Edits: func(yield func(columnar.Edit) bool) {
 		for i := range edits {
 			if e := &edits[i]; !yield(columnar.Edit{Key: e.Key, Row: e.Row, New: exact && e.Old == nil}) {

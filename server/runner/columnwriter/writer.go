@@ -89,6 +89,7 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChang
 			// Add the new columns with an empty change, because a statement may read them before any row has them.
 			empty := columnar.RelationChange{Relation: d.After.ID, Rows: tick.NewChanges(d.After).Rows.NewRecord()}
 			if d.After.Keyed() {
+				// Keys that are not nil tell the store that the relation has a key.
 				empty.Keys = [][]byte{}
 			}
 			cs = append(cs, empty)
@@ -100,6 +101,8 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChang
 		}
 	}
 	for id, edits := range t.Edits {
+		// rebuildColumns has already copied a rebuilt table with the tick's changes. In a replay the store may have some of the changes, so
+		// it must search for each key.
 		if rel, ok := t.Catalog.ByID(id); ok && rel.Kind == catalog.Table && !rebuildsColumns(t, rel) {
 			cs = append(cs, c.columnEdits(rel, edits, !c.mayHaveParts(t)))
 		}
