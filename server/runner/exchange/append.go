@@ -19,9 +19,11 @@ import (
 // number of shards. before is that stored Progress, and appendPart updates the new Progress in now.
 func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before version.Progress, now *version.Progress) error {
 	v, id := c.survey.Version, int64(part.ID)
+	// The shards are read at the Position v.At, which must not precede the rows that have been copied already.
 	if v.At.Less(before.Copied) {
 		return errs.New(errs.Unavailable, "the views of this node are behind the last exchange")
 	}
+	// A row's key is the time and the sequence number of this copy, and then a counter. The keys are thus unique and ordered by time.
 	prefix := binary.BigEndian.AppendUint64(timeKey(v.Time.UnixMicro()), v.At.Sequence)
 	count := uint64(0)
 	err := c.readPart(ctx, part, before.Copied, func(_ []byte, change feed.ShardChange) error {
@@ -34,6 +36,7 @@ func (c *copier) appendPart(ctx context.Context, part *catalog.Relation, before 
 	if errs.Is(err, errs.NotFound) {
 		return errs.New(errs.Corrupt, "a shard does not know its rows since position %v: %v", before.Copied, err)
 	}
+	// The keys begin with the time of their copy, so the expired rows are those before the key of the retention's horizon.
 	if err == nil && part.Expires() {
 		from, to := firstKey(c.partials, id, nil), firstKey(c.partials, id, timeKey(part.Horizon(v.Time)))
 		err = scanHeap(c.Tables, c.partials, from, to, func(expired partialRow, _ []byte) error { return c.remove(expired) })

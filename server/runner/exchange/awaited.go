@@ -34,6 +34,7 @@ type awaitedPartitions struct {
 // cut, so that the shards next report their state at a Position that includes those records.
 func (e *exchange) updateAwaited(ctx context.Context) error {
 	a := &e.awaited
+	// The Kafka cluster is asked at most once in each timeAdvanceInterval.
 	if l, ok := e.Log.(awaitingLog); ok && time.Since(a.askedAt) >= timeAdvanceInterval {
 		a.ask(ctx, l, findWatermarked(e.Catalog.Current()))
 	}

@@ -32,6 +32,7 @@ func (e *exchange) copyViews(ctx context.Context, s *survey, groups []group, thr
 	if !ok {
 		return nil
 	}
+	// A view is skipped if it gets nothing from the shards, or if the map through has no Position for it yet.
 	all := slices.DeleteFunc(findViews(s.Version.Catalog, groups...), func(r *catalog.Relation) bool {
 		return !r.Exchanged() || through[version.ProgressPart(r)].IsZero()
 	})
@@ -92,6 +93,7 @@ type copier struct {
 }
 
 func (c *copier) commit(ctx context.Context, views []*catalog.Relation) error {
+	// The copier reads the stored rows, so the earlier commits to the table of partial results must have been applied.
 	if err := c.Sequencer.AwaitRelation(ctx, c.partials.ID); err != nil {
 		return err
 	}
@@ -126,12 +128,14 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 		return err
 	}
 	now, parts := before, snap.PartsOf(view)
+	// Only earlier releases set Paused. Trouble is the log's recent refusal, or else the first problem that the shards report for a part.
 	now.Paused, now.Trouble = false, c.refused[id].trouble
 	for _, part := range parts {
 		now.Trouble = cmp.Or(now.Trouble, c.survey.status[part.ID].Trouble)
 	}
 	written := c.tx.Count()
 	for i := 0; i < len(parts) && now.Trouble == (version.Trouble{}); i++ {
+		// Stage.Streams says that the parts are append-only.
 		if view.Stage.Streams {
 			err = c.appendPart(ctx, parts[i], before, &now)
 		} else {
@@ -142,6 +146,8 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 		}
 		now.Filled = true
 	}
+	// The results of a repartitioned view are stored in the shards. If this transaction has written any, Copied records the Position, so
+	// that checkCutHas can tell whether the shards' snapshots have them.
 	if view.Repartitioned() && c.tx.Count() > written {
 		now.Copied = c.survey.Version.At
 	}
@@ -155,5 +161,6 @@ func (c *copier) copyView(ctx context.Context, view *catalog.Relation) error {
 
 func (c *copier) putProgress(id int64, p version.Progress) error {
 	encoded, _ := json.Marshal(p) // cannot fail for numbers and texts
+	// A view's Progress is the row with an empty key.
 	return c.putIfChanged(partialRow{table: c.partials, part: id, row: encoded})
 }

@@ -102,6 +102,8 @@ func Run(ctx context.Context, o Options) error {
 		if now := o.Catalog.Current(); now != snap {
 			snap = now
 			needed = slices.ContainsFunc(now.Relations(), func(r *catalog.Relation) bool {
+				// A view needs rounds if it merges partial results (Staged), or if its watermarks are announced (SharedTime). So does a view with
+				// emit = 'on_window_close' (Final) whose rows are stored in the shards (Spread).
 				isShardedFinalView := r.Spread != nil && r.Final && o.Shards != nil
 				return r.Staged() || r.SharedTime || isShardedFinalView
 			})
@@ -145,6 +147,7 @@ func (e *exchange) awaitNextCut(ctx context.Context) {
 			return
 		}
 		mustAdvanceTime := e.waitsForTime && time.Since(e.quietSince) >= timeAdvanceInterval
+		// A cut is also appended if the wait has failed for a reason other than the timeout.
 		if mustAdvanceTime || !timedOut {
 			if at, err := e.appendCut(ctx, nil); err == nil { // If the log is failing, the next round reports that.
 				e.at, e.quietSince = at, time.Now()
@@ -216,6 +219,7 @@ func (e *exchange) findThrough(v *version.Version) (map[int64]log.Position, erro
 			if err != nil {
 				return nil, err
 			}
+			// A source that is behind holds the view back only if it has had input after its own Position Through.
 			if p.Through.Less(through) && p.Through.Less(dist.LastInput(e.Log, v.Catalog, in)) {
 				through = p.Through
 			}

@@ -30,6 +30,7 @@ func findGroups(snap *catalog.Snapshot) (groups []group) {
 	}
 	relations := snap.Relations()
 	for _, rel := range relations {
+		// The exchanged views from which rel is computed belong together. If rel is itself exchanged, its sharded inputs join that set.
 		together := snap.ExchangedSources(rel)
 		if rel.Exchanged() {
 			together = append(together, slices.DeleteFunc(snap.WithSources(rel), func(in *catalog.Relation) bool { return !snap.Sharded(in) })...)
@@ -40,6 +41,7 @@ func findGroups(snap *catalog.Snapshot) (groups []group) {
 			}
 		}
 	}
+	// Each set becomes a group, without the relations that the shards do not maintain. places maps a set's root to its index in groups.
 	places := map[delta.RelationID]int{}
 	for _, view := range relations {
 		if snap.InShards(view) == nil && !view.Exchanged() {

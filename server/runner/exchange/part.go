@@ -31,6 +31,7 @@ func (c *copier) copyPart(ctx context.Context, part *catalog.Relation, defined c
 		return c.comparePart(ctx, part, &to, committed)
 	}
 	err := c.readPart(ctx, part, from, func(key []byte, change feed.ShardChange) error { return c.putChange(&to, key, change) })
+	// A shard no longer knows its rows at the Position from, so the next attempt compares all rows.
 	if errs.Is(err, errs.NotFound) {
 		delete(c.copiedAt, part.ID)
 	}
@@ -94,6 +95,7 @@ func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange)
 	if before, err = to.makeRow(key, change.Before); err != nil {
 		return err
 	}
+	// The new row has overwritten the old one, unless the two are in different partitions.
 	if len(change.After) > 0 && before.partition == after.partition {
 		return nil
 	}
@@ -103,11 +105,13 @@ func (c *copier) putChange(to *destination, key []byte, change feed.ShardChange)
 // comparePart reads all rows that the shards have for the internal view part, compares them with the rows in the table of partial results, and
 // writes the difference.
 func (c *copier) comparePart(ctx context.Context, part *catalog.Relation, to *destination, committed version.Progress) error {
+	// A part with a shard key is stored in the sharded table, whose rows are read from the shards' snapshots.
 	if to.part.ShardKey != nil {
 		if err := c.checkCutHas(part, committed); err != nil {
 			return err
 		}
 	}
+	// Each of the shards' rows counts +1 and each stored row -1, so equal rows cancel out. From the zero Position, readPart yields all rows.
 	difference := c.Tally()
 	defer difference.Close()
 	var entry []byte
@@ -164,6 +168,7 @@ func (c *copier) putDifference(of partialRow, each func(func(entry []byte, sum i
 		next := of
 		next.key = bytes.Clone(d.Bytes())
 		next.partition = int32(d.Uint())
+		// A stored row keeps an empty next.row, which makes put delete it.
 		if sum > 0 {
 			next.row = bytes.Clone(d.Bytes())
 		}
@@ -173,6 +178,7 @@ func (c *copier) putDifference(of partialRow, each func(func(entry []byte, sum i
 		case last == nil:
 		case last.partition != next.partition || !bytes.Equal(last.key, next.key):
 			return c.put(*last)
+		// Both entries have the same primary key, and the new row takes precedence over the deletion.
 		case sum < 0:
 			pending = last
 		}

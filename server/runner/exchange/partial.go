@@ -39,6 +39,7 @@ func appendKey(key []byte, shard int, change feed.ShardChange) []byte {
 		sum := sha256.Sum256(change.Key)
 		key = append(key, sum[:16]...)
 	}
+	// The shard's number takes the upper 16 bits, and the row's number the lower 48.
 	return binary.BigEndian.AppendUint64(key, uint64(shard)<<48|uint64(change.N))
 }
 

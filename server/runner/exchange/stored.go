@@ -183,6 +183,7 @@ func (c *copier) removeDropped(ctx context.Context) error {
 // findDropped returns the ranges of ids, in the column "part" of the tables of partial results, that belong to no view or internal view in a
 // catalog. They are the gaps between the ids that are in use.
 func findDropped(snap *catalog.Snapshot) (dropped []partRange) {
+	// The two extreme values bound the first and the last gap. PartOf is set in an internal view.
 	liveIDs := []int64{math.MinInt64, math.MaxInt64}
 	for _, rel := range snap.WithInternal() {
 		if rel.PartOf != 0 {

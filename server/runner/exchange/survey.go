@@ -42,6 +42,7 @@ func (e *exchange) beginSurvey(ctx context.Context) (*survey, error) {
 		return nil, err
 	}
 	e.at = team.Version.At
+	// The keys of the copied rows contain the shard's number. After a change in the number of shards, all rows must therefore be compared.
 	if team.Size() != e.shards {
 		e.shards = team.Size()
 		clear(e.copiedAt)
@@ -52,6 +53,7 @@ func (e *exchange) beginSurvey(ctx context.Context) (*survey, error) {
 // resume copies the results of the slow views that have reached the snapshots kept for them in e.pendingSurveys. If a view's definition or the
 // number of shards has changed, it removes the view's group from the survey, so that the group starts over at a newer Position.
 func (e *exchange) resume(ctx context.Context) error {
+	// Each survey is visited once. advance appends it to e.pendingSurveys again if some of its views are still behind.
 	for range len(e.pendingSurveys) {
 		s, now := e.pendingSurveys[0], e.Catalog.Current()
 		e.pendingSurveys = e.pendingSurveys[1:]
@@ -115,6 +117,7 @@ func (s *survey) takeReady(ctx context.Context, c *catalog.Catalog, timeout time
 // exchangeReady copies the shards' partial results of the views in ready. If the watermarks of those views have moved, it first announces the
 // watermarks in a new record of the log. It then copies the rows as of that record's Position, so that they reflect the new watermarks.
 func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) error {
+	// This survey follows an announcement, so its watermarks are not announced a second time.
 	if s.through != nil {
 		return e.copyViews(ctx, s, ready, s.through)
 	}
