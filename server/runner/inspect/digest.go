@@ -57,6 +57,7 @@ func UpdateDigests(ctx context.Context, v *version.Version, unchanged map[delta.
 		}
 		d := digester{rel: rel, schema: rel.RowSchema()}
 		read := d.readHeap
+		// Streams and append-only views have their rows in the column store.
 		if rel.OnlyAdds() {
 			read = d.readColumns
 		}
@@ -90,6 +91,7 @@ func (d *digester) readHeap(ctx context.Context, from *viewstore.Reading) error 
 
 func (d *digester) readColumns(ctx context.Context, from *viewstore.Reading) error {
 	return from.ScanColumns(ctx, d.rel.ID, nil, tick.PartRows, func(b processors.Batch) error {
+		// A batch from before a column was added is narrower than the relation, and Widen supplies the missing values.
 		width := min(int(b.Rows.NumCols()), len(d.rel.Columns))
 		r := make(row.Row, width, len(d.rel.Columns))
 		for i := range b.Len() {
@@ -135,6 +137,7 @@ func Normalize(r row.Row, schema *row.Schema, digits int) row.Row {
 		case v.IsNull():
 		case row.KindOf(t.OID) == row.KindFloat && v.Float() != 0:
 			r[i] = row.NewText(strconv.FormatFloat(v.Float(), 'e', digits-1, 64))
+		// The key encoding is the same for equal values. A float gets here only if it is 0 or -0.
 		case row.KindOf(t.OID) == row.KindFloat, t.OID == row.Numeric, t.OID == row.Interval, t.OID == row.BPChar, t.OID == row.JSONB:
 			r[i] = row.NewBytes(row.AppendKey(nil, t, v, false))
 		}

@@ -45,6 +45,7 @@ func Relation(ctx context.Context, at *version.Version, rel *catalog.Relation) (
 	}
 	from, indexes := viewstore.ReadingOf(at), slices.Collect(rel.IndexesWithEntries())
 	columns := digester{rel: rel, schema: rel.RowSchema()}
+	// A relation that is only in the column store has no second copy to compare with, so its rows are only read.
 	if !rel.InHeap() {
 		err := note(version.Finding{Part: version.PartRows}, columns.readColumns(ctx, from))
 		return found, err
@@ -94,10 +95,12 @@ func summarizeRows(ctx context.Context, from *viewstore.Reading, rel *catalog.Re
 		if r, err = rows.DecodeBorrowed(rel, encoded, r); err != nil {
 			return err
 		}
+		// In a relation without a key, the encoded row itself identifies the row in the index entries.
 		if !rel.Keyed() {
 			key = encoded
 		}
 		for i, x := range indexes {
+			// A view's row has no entries in an index whose expressions fail on it.
 			if rel.Kind == catalog.MaterializedView && viewstore.CheckExpressions(rel, x, r) != nil {
 				continue
 			}
