@@ -57,6 +57,7 @@ func (o *Orders) Submit(ctx context.Context, to log.Log, now time.Time) (*log.Ti
 		return nil, err
 	}
 	var b record.Builder
+	// The record's key says what kind of record it is, and its value is the time. The orders are in a header.
 	b.Add(now.UnixMilli(), []byte("cut"), []byte(now.UTC().Format(time.RFC3339Nano)), record.Header{Key: []byte(cutHeader), Value: orders})
 	batch, err := b.Build()
 	if err != nil {

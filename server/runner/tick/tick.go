@@ -113,6 +113,7 @@ type Definition struct{ Before, After *catalog.Relation }
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
+		// The cases without a body are changes that allow a background write: drops, changes of other relations, and changes of privileges.
 		switch {
 		case d.After == nil || d.After.ID != id:
 		case d.Before == nil:
@@ -165,6 +166,7 @@ func NewChanges(rel *catalog.Relation) *Changes {
 
 // Add adds one row with its weight, which is +1 for an insert and -1 for a delete.
 func (c *Changes) Add(r row.Row, weight int64) {
+	// At the first weight other than +1, the earlier rows get their explicit weights.
 	if weight != 1 && !c.hasWeights {
 		c.hasWeights = true
 		for range c.Rows.Len() {
