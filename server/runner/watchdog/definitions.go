@@ -139,6 +139,7 @@ func (d *definitions) addCommit(records []*catalog.Record) {
 		if r.Prune != nil {
 			d.prune(r.Prune.IDs)
 		}
+		// Skip a record that neither defines a relation nor drops a known one.
 		if r.Relation == nil && (!r.Dropped || d.byID[r.ID] == nil) {
 			continue
 		}
@@ -147,6 +148,7 @@ func (d *definitions) addCommit(records []*catalog.Record) {
 			added = append(added, s)
 		}
 	}
+	// The dropped relation may be a view that needed a superseded step. A supersession whose patience reaches zero is no longer awaited.
 	if hasDrop {
 		d.awaited = slices.DeleteFunc(d.awaited, (*supersession).shorten)
 	}
@@ -235,6 +237,7 @@ func (l *lineage) findPatience() (patience time.Duration) {
 	versions := reach((*lineage).successors, l) // the view itself and its replacements
 	affected := reach(func(v *lineage) []*lineage { return slices.Concat(v.readers, v.successors()) }, l)
 	for v := range affected {
+		// The first case skips the views that have been dropped without a replacement.
 		switch {
 		case v.findPresent() == nil:
 		case v.isDefinedByPast && !versions[v]:
