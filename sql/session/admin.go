@@ -36,6 +36,7 @@ func (s adminAdapter) MayWrite(what string) error {
 }
 
 func (s adminAdapter) Table(rel *catalog.Relation) (*write.Table, error) {
+	// The writer needs no context for evaluating expressions, because only its table is returned.
 	w, err := s.writer(rel, nil)
 	if err != nil {
 		return nil, err

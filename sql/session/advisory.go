@@ -131,6 +131,7 @@ func (s *Session) callAdvisory(function string, args []row.Value) (row.Value, er
 	if len(args) == 2 {
 		h.key.n = args[0].Int()<<32 | args[1].Int()&0xFFFFFFFF
 	}
+	// As in PostgreSQL, "_shared" in the name means a shared lock, "_xact_" a transaction-level lock, and "pg_try_" a call that does not wait.
 	if strings.HasSuffix(function, "_shared") {
 		h.mode = txn.Share
 	}
@@ -160,6 +161,7 @@ func (s *Session) callAdvisory(function string, args []row.Value) (row.Value, er
 // sleep implements pg_sleep. It ends early if the statement is canceled.
 func (s *Session) sleep(seconds float64) error {
 	ctx := s.statementContext()
+	// The limit of 1e9 seconds keeps the Duration from overflowing.
 	t := time.NewTimer(time.Duration(min(max(seconds, 0), 1e9) * float64(time.Second)))
 	defer t.Stop()
 	select {

@@ -18,6 +18,8 @@ import (
 // takes the general path.
 func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w *writer, args []row.Value) (key []byte, now row.Row, err error) {
 	rel := w.Relation
+	// The fast path needs a condition that may be evaluated twice, no WHERE CURRENT OF, and no subquery in RETURNING. Direct requires a top-level
+	// statement that reads the newest rows instead of a snapshot.
 	isSimple := c.repeatable && c.cursor == "" && c.subqueries.deferred == nil
 	runsUserCode := len(p.calls.Routines) > 0 || len(rel.Triggers) > 0 || len(c.policies) > 0
 	if !isSimple || runsUserCode || !s.reads.Direct() {
@@ -27,6 +29,7 @@ func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w 
 	if err != nil {
 		return nil, nil, err
 	}
+	// values computes the columns of the key, and is nil unless the condition gives the whole key. rest is the remaining condition, or nil.
 	values, rest, err := s.reads.PrimaryKey(ctx, r, args)
 	if values == nil {
 		return nil, nil, err
@@ -44,6 +47,7 @@ func (s *frame) lockByKey(ctx context.Context, p *prepared, c *compiledWrite, w 
 		if rest != nil {
 			wanted = func(r row.Row) bool {
 				ok, err := rest(w.ectx, r)
+				// After an error the row counts as not found, so the general path evaluates the condition again.
 				return ok && err == nil
 			}
 		}
@@ -74,6 +78,7 @@ func compileValues(source plan.Node) []expr.Evaluator {
 // eachInserted calls fn with each row of an INSERT's VALUES or query. It evaluates a single row of VALUES directly if it can, and otherwise runs
 // a query.
 func (s *frame) eachInserted(ctx context.Context, p *prepared, c *compiledWrite, ectx *expr.Ctx, fn func(row.Row, txn.ReadState) error) error {
+	// c.values is the result of compileValues. Direct is false unless the statement is at the top level and reads the newest rows.
 	if c.values == nil || len(p.calls.Routines) > 0 || !s.reads.Direct() {
 		return s.eachSourceRow(ctx, p, c, ectx.Params, fn)
 	}

@@ -23,6 +23,7 @@ func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
 		return s.db.o.Sequencer.CatchUp(ctx)
 	}
 	var topics []log.TopicID
+	// add lists the topic of a relation, and reports whether it has added one. DML waits only for tables, and DDL for any relation with a topic.
 	add := func(rel *catalog.Relation) bool {
 		if rel == nil || rel.Topic.IsZero() || slices.Contains(topics, rel.Topic) {
 			return false

@@ -38,6 +38,7 @@ type Changes interface {
 
 // MayFollow fails with 42501 unless the current privileges allow a role to read all changes of a relation.
 func (d *Database) MayFollow(role uint32, rel *catalog.Relation) error {
+	// A relation of the default database may have 0 in its field Database.
 	id := max(rel.Database, catalog.DatabaseID)
 	snap := d.o.Catalog.Current().In(id)
 	if now, ok := snap.ByID(rel.ID); ok {
@@ -60,12 +61,14 @@ func (s routeAdapter) Changes(ctx context.Context, args row.Row, columns []row.T
 	if err != nil {
 		return nil, err
 	}
+	// given is false if the token lacks a valid signature. A nil signer accepts every token.
 	since, given := signer.Verify(args[plan.ChangesSince].Str())
 	if since != "" && !given {
 		return nil, denied("a user of an identity provider cannot read the past").WithHint("Pass a _token that changes() has returned to this user, or begin with snapshot => true.")
 	}
 	follow := args[plan.ChangesFollow].Bool()
 	if !follow {
+		// The feed ends at the present, so a view in a sharded cluster must first have received the partial results of all shards.
 		if err := s.awaitExchanged(ctx, rel); err != nil {
 			return nil, err
 		}
@@ -104,6 +107,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 		rows, err := c.changes.Next(c.context())
 		switch {
 		case err != nil:
+			// The error may quote rows, which Disclose reveals only to a role that may read them.
 			return nil, version.Disclose(err, c.s.db.readsAll(c.role))
 		case len(rows) > 0:
 			c.s.reader.AdvanceReadPosition(c.changes.Position())
@@ -112,6 +116,7 @@ func (c *changeRows) Next() ([]row.Row, error) {
 		case !c.follow:
 			return nil, nil
 		case c.advanced == c.context() && c.s.onWait != nil:
+			// The call of Advance below is going to block. onWait announces that, and a cursor uses it to end its FETCH (endlessRows.Next).
 			if err := c.s.onWait(); err != nil {
 				return nil, err
 			}
@@ -174,6 +179,7 @@ func (e *endlessRows) Next(context.Context) ([]row.Row, error) {
 	e.s.fetching = true
 	e.s.onWait = func() error {
 		if !e.yield(nil, errCaughtUp) {
+			// yield returns false once Close has stopped the coroutine. The error ends the query.
 			return io.ErrClosedPipe
 		}
 		return nil

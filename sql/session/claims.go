@@ -19,6 +19,7 @@ import (
 // checkAllowedWithClaims limits a user who has logged in through an identity provider to queries, DML, settings and transaction control. All
 // such users share one role, so other statements could affect other users.
 func (s *Session) checkAllowedWithClaims(st plan.Statement) error {
+	// While miracledb.as_of is set, every statement of such a user is refused.
 	if s.inPast() {
 		return s.mayReadPast()
 	}

@@ -62,7 +62,7 @@ func copyOption(f *sql.CopyFormat, name, value string) error {
 	}
 	var err error
 	switch name {
-	case "format", "freeze", "oids":
+	case "format", "freeze", "oids": // copyFormat has applied the format already. FREEZE and OIDS are ignored.
 	case "delimiter":
 		f.Delimiter, err = one()
 	case "null":
@@ -92,6 +92,7 @@ func copyOption(f *sql.CopyFormat, name, value string) error {
 	case "force_not_null":
 		f.ForceNotNull, err = columns()
 	case "encoding":
+		// The encoding is only validated, by the rule for client_encoding. No data is converted.
 		if _, fault := settings.Lookup("client_encoding").Parse(value); fault != nil {
 			err = errs.SQL(codes.InvalidParameterValue, "argument to option %q must be a valid encoding name", name).
 				WithHint("Text is always UTF8: convert the file first, for example with iconv -t UTF-8.")

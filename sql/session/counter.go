@@ -144,6 +144,7 @@ func (c *counter) reserve(ctx context.Context, d *Database, rel *catalog.Relatio
 		c.mu.block = min(2*c.mu.block, maxBlockSize)
 	}
 	c.mu.reservedAt = now
+	// The block has n values. It is limited by the current block size, by a share of the sequence's range, and by the values that remain.
 	share := max(minBlockSize, (uint64(info.Max)-uint64(info.Min))/blockRangeDivisor)
 	n := int64(min(uint64(c.mu.block)-1, share-1, valuesAfter(info, first))) + 1 // The 1 is added last, because valuesAfter+1 could overflow.
 	if err := d.logCounter(ctx, rel, catalog.Count{Counter: info.Counter, Last: first + (n-1)*info.Increment, Called: true}); err != nil {
@@ -197,6 +198,7 @@ func (d *Database) logCounter(ctx context.Context, rel *catalog.Relation, n cata
 	if rel.Temporary() {
 		return nil // A temporary sequence does not survive a restart.
 	}
+	// The encoder is told that each topic has one partition. The only record that it writes is the counter's catalog record.
 	enc := ingest.NewEncoder(d.o.Clock.Now(), func(log.TopicID) int32 { return 1 }, 0)
 	if err := enc.Catalog(&catalog.Record{ID: rel.ID, Count: &n}); err != nil {
 		return err

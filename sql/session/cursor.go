@@ -76,13 +76,16 @@ func (s *frame) declare(ctx context.Context, p *prepared, st *plan.DeclareCursor
 	defer cancelWith(ctx, cancel)()
 	endless := plan.Follows(st.Query) // The query reads a changes() that waits for further commits.
 	if !endless && !locksRows(st.Query) {
+		// The query shares the snapshot that its stable functions read, if the statement has taken one.
 		s.reads.ReadAt(s.moment)
 	}
 	changes := tx.Count()
+	// Pinned makes the query read the state at the DECLARE, however late its rows are fetched.
 	rows, err := s.reads.Open(query, r.Pinned(), args)
 	if err != nil {
 		return err
 	}
+	// The columns after st.Width are hidden from the client. They identify the current row for WHERE CURRENT OF.
 	c := &cursor{st: st, columns: describeQuery(st.Query)[:st.Width], changes: changes, level: tx.Savepoints(),
 		source: p.statement.Source, created: s.db.o.Clock.Now()}
 	if endless {
@@ -274,6 +277,7 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetchIterator, err
 			to, back = c.rowsRead+1+to, true
 		}
 		f.left, f.first = 1, to
+		// The target lies before the first row, so the FETCH only rewinds the cursor and returns no row.
 		if to <= 0 {
 			f.done = true
 			if c.position > 0 && !c.scrolls() {
@@ -284,6 +288,7 @@ func (c *cursor) start(ctx context.Context, st *plan.Fetch) (*fetchIterator, err
 		}
 		back = back || to <= c.position
 	}
+	// FORWARD 0 and BACKWARD 0 fetch the current row again, which needs a cursor that can scroll.
 	if st.Direction != plan.Absolute && st.Direction != plan.Relative && st.Count == 0 {
 		f.left, f.first, back = 1, c.position, true
 		if c.position == 0 || c.current == nil {
@@ -393,6 +398,7 @@ func (c *cursor) close() error {
 }
 
 func (s *Session) closeCursor(st *plan.CloseCursor) error {
+	// A statement without a name is CLOSE ALL.
 	if st.Name == "" {
 		s.closeCursors(func(*cursor) bool { return true })
 		return nil

@@ -21,6 +21,8 @@ func (s *Session) settleDeadLetters(function, name string) (row.Value, error) {
 	if err := s.checkNonTransactionalCall(function + "()"); err != nil {
 		return row.Null, err
 	}
+	// Only a publication with a webhook has an Endpoint, and SettleDeadLetters refuses any other. A replay copies records from the dead letter
+	// topic to the webhook's topic, so the role must be allowed to read the first and to write the second. A discard needs the same privileges.
 	if p.Endpoint != "" {
 		for right, option := range map[access.Operation]string{access.Read: "dead_letter_topic", access.Write: "topic"} {
 			if err := s.db.Guard().May(s.who().Role.Name, right, p.Option(option)); err != nil {

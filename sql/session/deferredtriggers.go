@@ -73,9 +73,11 @@ func (s *Session) fireDeferred(ctx context.Context, all bool) error {
 	}
 	due := func(d deferredTrigger) bool { return all || !s.writes.Defers(d.event.Trigger) }
 	for slices.ContainsFunc(s.deferred.events, due) {
+		// The queue is cloned before entries are deleted, because the queues that are saved for savepoints share its array.
 		now := slices.DeleteFunc(slices.Clone(s.deferred.events), func(d deferredTrigger) bool { return !due(d) })
 		s.deferred.events = slices.DeleteFunc(slices.Clone(s.deferred.events), due)
 		for _, d := range now {
+			// The result type of a trigger function is the row type of the trigger's relation, and so leads to that relation's current definition.
 			rel := s.snapshot().RelationOfType(d.function.Result.Composite())
 			if rel != nil && !slices.ContainsFunc(rel.Triggers, func(t catalog.TriggerDef) bool { return t.ID == d.event.Trigger.ID }) {
 				continue // The transaction has dropped the trigger since.

@@ -96,6 +96,7 @@ func (s ddlAdapter) EachOf(ctx context.Context, query string, fn func(row.Row) e
 		return err
 	}
 	f := s.newFrame()
+	// Finite bounds the query's recursions and generated series, as in a materialized view.
 	f.reads.Finite = true
 	r, err := f.run(ctx, p, nil)
 	if err != nil {
@@ -143,6 +144,7 @@ func (s *Session) awaitDefined(ctx context.Context, rs []*catalog.Record, pos lo
 // findAwaited returns the relation whose rows a commit must wait for because of the catalog record r, or nil if r needs no wait.
 func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 	if r.Erasure != nil {
+		// Events is set for a keyed stream.
 		if rel, ok := s.db.o.Catalog.Current().ByTopic(r.Erasure.Topic); ok && rel.Events != nil {
 			return rel
 		}
@@ -150,6 +152,7 @@ func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 	if r.Relation == nil {
 		return nil
 	}
+	// Version 1 is a relation's first definition. Starts is set if the relation was declared over a topic's existing records.
 	isNewOverRecords := r.Version <= 1 && r.Relation.Starts != nil
 	if r.Relation.Kind == catalog.MaterializedView || isNewOverRecords {
 		return r.Relation
@@ -159,11 +162,13 @@ func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 
 // awaitRelation waits until the stored rows of a relation reflect the log up to pos. It warns if the relation is a view that has stopped.
 func (s *Session) awaitRelation(ctx context.Context, rel *catalog.Relation, pos log.Position) error {
+	// The snapshot must include rel and its parts, which are the internal views that the shards compute for it.
 	held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: pos, Views: version.IDs(append(s.db.o.Catalog.Current().PartsOf(rel), rel)...)})
 	if err != nil {
 		return err
 	}
 	if rel.Kind != catalog.MaterializedView {
+		// Columns is called only for its wait, which lasts until the column store has caught up with the snapshot.
 		_, err = held.Value.Columns(ctx, rel.ID)
 	} else if held.Value.View(rel.ID).Broken != nil { // The warning omits the cause, which may quote a row that this role may not read.
 		s.warn(codes.Warning, "materialized view %q is stopped: miracledb_views has the cause", rel.Name)

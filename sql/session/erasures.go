@@ -18,7 +18,8 @@ import (
 // After a restore to an earlier time, the properties have erasures that the catalog lacks, and those keys are erased again. After a crash right
 // after an erasure's commit, the properties lack that erasure, and it is added to them.
 func (d *Database) ReconcileErasures(ctx context.Context) error {
-	// After the two loops, unlisted has the erasures that the log's properties lack, and missing has those that the catalog lacks.
+	// After the two loops, unlisted has the erasures that the log's properties lack. missing has those that the catalog lacks, except for those
+	// whose topic no longer has a relation. An erasure that a restore could not repeat (SkippedErasures) counts as known to the catalog.
 	unlisted, missing := map[log.Erased]bool{}, map[*catalog.Relation][]*catalog.Erasure{}
 	for _, e := range slices.Concat(d.o.Catalog.Erasures(), d.o.Catalog.SkippedErasures()) {
 		for _, entry := range e.Listed() {
@@ -27,6 +28,7 @@ func (d *Database) ReconcileErasures(ctx context.Context) error {
 	}
 	for _, e := range log.Erasures(d.o.Log.Properties().Values) {
 		if rel, ok := d.o.Catalog.Current().ByTopic(e.Topic); ok && !unlisted[e] {
+			// Unreached lists the copies that the erasure cannot remove. The backup from which the database was restored still has the key's data.
 			missing[rel] = append(missing[rel], &catalog.Erasure{Erased: e, Unreached: []catalog.Copy{{Kind: "backup", Name: "the source of the restore"}}})
 		}
 		delete(unlisted, e)
@@ -42,6 +44,7 @@ func (d *Database) ReconcileErasures(ctx context.Context) error {
 // eraseAgain repeats erasures in a relation, in an internal session of the bootstrap superuser.
 func (d *Database) eraseAgain(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure) error {
 	s := d.blankSession(max(rel.Database, catalog.DatabaseID))
+	// The flag starting makes the commit skip the backfill of materialized views, which is not possible during startup.
 	s.identity.login, s.starting = access.BootstrapOID, true
 	defer func() { _ = s.Close() }()
 	return s.procedures().EraseAgain(ctx, rel, erasures)

@@ -42,6 +42,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	var r *result
 	err := s.checkNodeMayAnswer(ctx, pr.plan)
 	if err == nil {
+		// Statements that differ only in integer literals may share one plan, which takes those literals as its arguments.
 		run, args := pr.resolveShared(args)
 		r, err = s.runReplanning(ctx, run, args)
 	}
@@ -63,6 +64,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 		done()
 		s.measure(pr, role, began, r, err)
 	}
+	// A statement without rows has ended already. A query or a COPY ends later, when its result calls finish.
 	if r.rows == nil && r.copy == nil {
 		r.end(nil)
 		s.audit(r.tag, pr.statement.Text())
@@ -81,6 +83,7 @@ func (s *Session) runReplanning(ctx context.Context, p *prepared, args []row.Val
 		if !errors.Is(err, route.ErrRedefined) || s.changeCount() != changes || s.db.o.Catalog.Current() == catalog {
 			return r, err
 		}
+		// On a follower, a new plan must not hide that the leader has dropped or rewritten a table which the transaction has used.
 		if err := s.checkUsed(); err != nil {
 			return nil, err
 		}
@@ -136,6 +139,7 @@ func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*
 	if err != nil {
 		return nil, err
 	}
+	// A statement that calls user-defined functions needs a transaction, in which the statements of those functions run too.
 	if len(p.calls.Routines) > 0 {
 		s.begin()
 	}
@@ -193,11 +197,13 @@ func (s *Session) clientError(ctx context.Context, err error) error {
 	if changed := asLeaderChangeError(err); changed != nil {
 		return changed
 	}
+	// A full disk gets the SQLSTATE disk_full, unless the error has a SQLSTATE already or says that a commit's outcome is unknown (errs.Unknown).
 	if errors.Is(err, syscall.ENOSPC) && !errs.Is(err, errs.Unknown) {
 		if e, ok := errors.AsType[*errs.Error](err); !ok || e.State == "" {
 			err = &errs.Error{Kind: errs.Unavailable, State: codes.DiskFull, Message: err.Error()}
 		}
 	}
+	// redactDetail removes row values that the role may not read, and withRemedy adapts the hint about damaged data to a cluster.
 	err = s.db.withRemedy(s.redactDetail(routine.ForClient(err)))
 	if ctx.Err() != nil && !errs.Is(err, errs.Unknown) { // A commit whose outcome is unknown must not be reported as canceled.
 		if cause := context.Cause(ctx); cause != nil && errs.KindOf(cause) != errs.Internal {
@@ -217,6 +223,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 		return nil, s.refuseWrite(plan.WriteName(p.plan))
 	}
 	if m, ok := p.plan.(plan.Modification); ok && m.Target().Kind == catalog.View {
+		// A write whose target is still a view after planning goes to the view's INSTEAD OF triggers.
 		return s.writeView(ctx, p, m, args)
 	}
 	switch st := p.plan.(type) {
@@ -275,6 +282,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	case *plan.Notify:
 		return s.commandResult(p, s.notify(st.Channel, st.Payload))
 	case *plan.Utility:
+		// ANALYZE and VACUUM only discard the planner's cached statistics. The other utility statements do nothing.
 		if st.Word == "ANALYZE" || st.Word == "VACUUM" {
 			s.db.stores.Analyze()
 		}
@@ -324,6 +332,8 @@ func (s *frame) create(ctx context.Context, p *prepared, st *plan.CreateRelation
 	if err == nil && made && rel.Kind == catalog.MaterializedView {
 		s.changer.WarnOfUnboundedState(ctx, st)
 	}
+	// made is false if the relation existed already, and st.Fill is set for CREATE TABLE AS. As in PostgreSQL, that statement has the tag
+	// "SELECT n" only if it runs its query.
 	if err != nil || !made || !st.Fill || !st.WithData {
 		if st.Fill {
 			return command("CREATE TABLE AS"), err

@@ -25,6 +25,7 @@ func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args
 	if err != nil {
 		return nil, err
 	}
+	// For CREATE MATERIALIZED VIEW, the output also shows the circuit, the dataflow of operators that would maintain the view.
 	if create, ok := inner.plan.(*plan.CreateRelation); ok && create.Relation.Kind == catalog.MaterializedView {
 		circuit, err := s.changer.ExplainView(ctx, create)
 		if err != nil {

@@ -67,6 +67,7 @@ func revealsRows(p *prepared) bool {
 func (s *frame) Expression(args []row.Value, held route.Version) *expr.Ctx {
 	ctx := s.expressionIn(args, &environment{s: s.Session, held: held, nested: s.nested, moment: s.moment})
 	if s.inRoutine() {
+		// The expression's work counts as work of the routine that is running.
 		ctx.Meter = &s.routines.stack
 	}
 	return ctx
@@ -80,6 +81,7 @@ func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement
 	if !s.hasModifyingCTE {
 		s.hasModifyingCTE, s.changesBefore = true, s.begin().Count()
 	}
+	// The WITH runs in a copy of this frame, which reads through inner.
 	part := *s
 	part.reads = inner
 	r, err := part.execute(ctx, &prepared{plan: st, columns: describe(st.ResultColumns())}, args)
@@ -90,6 +92,7 @@ func (s *frame) Modify(ctx context.Context, inner route.Frame, st plan.Statement
 	defer memory.Close()
 	err = drain(ctx, r, func(r row.Row) error {
 		all = append(all, r)
+		// SetWork reports true if the shared memory pool is short, and this account must spill or fail.
 		if memory.SetWork(memory.Work() + limit.Bytes(r.Bytes())) {
 			return memory.Pool.Exhausted("RETURNING in WITH", memory.Work())
 		}

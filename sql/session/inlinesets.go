@@ -66,6 +66,7 @@ func (in *setInliner) rewrite(query plan.Node, calls *bind.Calls) plan.Node {
 		if isProjection {
 			source = fields.Input
 		}
+		// The pattern is FROM f(args), with one function and no WITH ORDINALITY. The Project node must be present exactly if f returns records.
 		f, ok := source.(*plan.Function)
 		if !ok || len(f.Cols) != 1 || isProjection != (f.Cols[0].Type.OID == row.Record) {
 			return n
@@ -110,12 +111,14 @@ func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	if err != nil || !isPureQuery(st) {
 		return nil
 	}
+	// The body refers to the function's parameters by their positions among all parameters, but args has values only for the input parameters.
 	bySlot := make([]expr.Expr, len(fn.Params))
 	for slot, p := range fn.Def.Params {
 		if p.IsInput() {
 			bySlot[slot], args = args[0], args[1:]
 		}
 	}
+	// The calls inside the body are inlined first. Each parameter is then replaced by its argument.
 	return plan.RewriteExprs(in.rewrite(st.Input(), o.Calls), func(root expr.Expr, _ int) expr.Expr {
 		return expr.RewriteDown(root, func(e expr.Expr) (expr.Expr, bool) {
 			if p, ok := e.(*expr.Param); ok {

@@ -24,6 +24,7 @@ func (d *Database) logProgress(function string) (row.Value, error) {
 	case function == "pg_last_wal_replay_lsn":
 		return row.NewLSN(at.Sequence), nil
 	case !committed.IsZero():
+		// The remaining function is pg_last_xact_replay_timestamp.
 		return row.NewTimestamp(committed.UnixMicro()), nil
 	}
 	return row.Null, nil

@@ -137,6 +137,7 @@ func (d *Database) Live(ctx context.Context, user, text string) (*Live, error) {
 // parameters gets ErrNeedsState, because one circuit that its subscribers share is cheaper.
 func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, error) {
 	if r.Params != nil {
+		// The session in which this request is planned does not count against the connection limits.
 		return d.live(ctx, r, d.openUnlisted)
 	}
 	return d.live(ctx, r, func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) })
@@ -162,6 +163,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
 	l.path = s.identify().path
 	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
+	// Follows is set if the subscriber wants the query's result for each new event, instead of a result that is kept current.
 	if r.Follows {
 		ctx, done := s.beginActivity(ctx, r.Text)
 		defer done()
@@ -171,7 +173,9 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	if err != nil {
 		return nil, err
 	}
+	// A binding that is not empty describes the query's row security policies, so compile may accept them.
 	if err := l.compile(optimize.Optimize(query), binding != ""); err != nil {
+		// A merged view stores partial results that each query must combine, so its changed rows are not changes of its result.
 		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
 			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).
 				WithHint("An earlier release has defined it. Subscribe to a new materialized view that selects all its rows.")
@@ -204,6 +208,8 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, fingerprint [sha256.Size]byte, err error) {
 	query = p.plan.Input()
 	var params []row.Value
+	// Only a query over the events of a keyed stream may have arguments, user-defined functions or row security policies here. Any other query is
+	// returned unchanged if it has neither arguments nor such functions, and compile then refuses its policies.
 	events := parametric.SelectsEvents(p.catalog, query)
 	lacksArguments := r.Params == nil && len(p.params) > 0
 	hasArgumentsOrRoutines := r.Params != nil || len(p.calls.Routines) > 0
@@ -221,6 +227,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	defer done()
 	err = errs.Guard(func() error {
 		bound, ectx := s.withArguments(ctx, p, params)
+		// ExtractByRow evaluates the values that depend on the subscriber, such as parameters and JWT claims, and returns them as arguments.
 		q, arguments, err := parametric.ExtractByRow(bound, isOrdered(p), ectx)
 		if err != nil {
 			return err
@@ -231,6 +238,7 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 		if len(arguments) > 0 || plan.HasSecured(query) || len(p.calls.Routines) > 0 {
 			binding = fmt.Sprintf("%q %q %x", ivm.Describe(q.Plan), plan.Format(q.Plan, nil), row.EncodeRow(nil, arguments))
 			fingerprint = q.Fingerprint()
+			// The arguments return to the plan as constants. The projection keeps the query's own columns, and drops the order keys that follow them.
 			query = &plan.Project{Output: plan.Output{Cols: query.Columns()}, Input: q.With(arguments).Plan, Exprs: plan.Identity(query)}
 		}
 		return nil
@@ -268,9 +276,11 @@ func (l *Live) dependsOnRole(query plan.Node) bool {
 	if plan.SessionNeed(query) != "" {
 		return true
 	}
+	// ZoneOfView returns "" for UTC, so the time zone counts only if it is another one.
 	if plan.ReadsZone(query) && bind.ZoneOfView(l.ctx.Location) != "" {
 		return true
 	}
+	// A relation outside the schema public may have been found through the search path, so another role's path may lead to another relation.
 	return slices.ContainsFunc(l.named, func(r *catalog.Relation) bool { return r.Schema != "public" && slices.Contains(l.path, r.Schema) })
 }
 
@@ -285,16 +295,19 @@ func (l *Live) compile(n plan.Node, withPolicies bool) error {
 			if at.Lock != plan.NoLock || at.Relation.Kind == catalog.System {
 				return ErrNeedsState
 			}
+			// Events is set for a keyed stream.
 			if l.relation = at.Relation; l.relation.Events != nil {
 				l.eventKey = parametric.EventKey(l.relation, conds)
 			}
 			return nil
 		case *plan.Secured:
+			// A Secured node is the barrier above a table with row security. Its input is the scan with the filter of the policies.
 			n = at.Input
 			if !withPolicies {
 				return ErrNeedsState
 			}
 		case *plan.Sort:
+			// A sort needs no step, because Live.Sort gives each row its ORDER BY key instead.
 			n = at.Input
 		case *plan.Filter:
 			if err := checkRowOnly(at.Cond); err != nil {

@@ -87,6 +87,8 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 // the view's rows from each event. It returns nil if that could give other rows than the view has, for example because the view depends on
 // earlier events, or because this session has another time zone or DateStyle.
 func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
+	// The view must only gain rows, each of which follows from one event alone. It must not skip the events on which its query fails
+	// (SkipsFaults), and RunsIn checks that the session's time zone gives the same rows as the view's.
 	dependsOnHistory := view.Temporal || view.KeepsRows || view.Final || view.Expires()
 	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
 		return nil
@@ -136,6 +138,7 @@ func (l *Live) prepareEventQuery(ctx context.Context, s *Session, snap *catalog.
 		meaning = fmt.Appendln(meaning, rel.ID, snap.Version(rel.ID))
 	}
 	l.grant.meaning += string(appendRoutineVersions(meaning, snap))
+	// tryCompileSteps may have left some steps behind when it failed.
 	l.steps = nil
 	l.eventQuery, err = route.Prepare(ctx, query)
 	return err
@@ -191,9 +194,11 @@ func (e *evaluation) run(ctx context.Context, event row.Row) (all []row.Row, err
 		if e.session, err = e.grant.db.newUnlistedSession(request.sessionOptions()); err != nil {
 			return nil, err
 		}
+		// Every query of the session, also inside functions, reads the snapshot from which the event was read.
 		e.session.reader.Fix(e.held)
 	}
 	s := e.session
+	// The timeout is the role's statement_timeout if it has one, but at most eventQueryTimeout.
 	ctx, done := s.beginActivityWithTimeout(ctx, request.Text, min(cmp.Or(s.parsedSettings().statementTimeout, eventQueryTimeout), eventQueryTimeout))
 	defer done()
 	size := int64(0)

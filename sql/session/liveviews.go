@@ -65,18 +65,22 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		return nil, nil
 	}
 	for _, r := range defined {
+		// The server's own sessions skip the backfill during startup (s.starting), because the stores cannot be queried yet.
 		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
 			continue
 		}
 		snap, committed := s.snapshot(), s.db.o.Catalog.Current().In(s.database)
+		// redefined reports whether the transaction has dropped an input, or has created or altered an input other than a plain view.
 		redefined := func(id delta.RelationID) bool {
 			input, ok := snap.ByID(id)
 			return !ok || input.Kind != catalog.View && snap.Version(id) != committed.Version(id)
 		}
 		rel, ok := snap.ByID(r.ID)
 		if !ok || rel.Version != r.Version {
+			// A later statement of the transaction has dropped or redefined the view.
 			continue
 		}
+		// In a sharded cluster, an input may still lack the partial results of the other shards, which the backfill must not miss.
 		if err := s.awaitResumed(ctx, committedSources(snap, committed, rel)); err != nil {
 			return started, err
 		}
@@ -84,6 +88,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			continue
 		}
 		old := findPredecessor(committed, rel)
+		// The backfill is registered as a running statement, so that the client can cancel it and statement_timeout applies.
 		watched, done := s.beginActivity(ctx, s.activity().Query)
 		toFill, err := []*catalog.Relation{rel}, error(nil)
 		if rel.Staged() { // The view merges partial results of the shards. Only those partial results are computed here.
@@ -164,6 +169,8 @@ func (e *environment) LiveViews() (list []version.Status) {
 		if v.Broken != nil || v.Backfilling {
 			continue
 		}
+		// A snapshot of the view tells whether it has stopped, on how many rows its query fails (Faults), and whether such rows make it unreadable
+		// (Failure).
 		version.Inspect(o.Versions, v.Relation, func(at *version.Version) {
 			v.Broken = dist.Stopped(at, v.Relation)
 			v.Faults, _ = at.View(v.Relation.ID).Rows().Count(version.FaultsOf(v.Relation.ID))
@@ -186,6 +193,7 @@ func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fau
 	defer cancel()
 	held, err := e.s.reader.Durable(ctx, view)
 	if err != nil {
+		// The wait has failed. A Need without a Position accepts a snapshot of any age.
 		held, err = o.Versions.AcquireFor(ctx, views.Need{Views: version.IDs(view)})
 	}
 	if err != nil {
@@ -228,6 +236,8 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 	if err := route.CheckViewsReadable(held.Value, []*catalog.Relation{committed}); err != nil {
 		return row.Null, version.Disclose(err, s.readsAll)
 	}
+	// RefusePartial serves only as a test here. A staged view merges the partial results of the shards, and its parts are the internal views that
+	// compute those results. The parts are verified after the view itself.
 	hasOnlyOneShard := s.reader.RefusePartial(rel, "") != nil
 	if hasOnlyOneShard || (rel.Staged() && s.db.o.Shards.Partial()) {
 		s.warn(codes.Warning, "verify_view checks only this node's shard of materialized view %q", rel.Name)

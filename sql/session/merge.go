@@ -95,6 +95,7 @@ func (s *frame) mergeOnce(ctx context.Context, p *prepared, w *writer, c *compil
 			r = append(make(row.Row, width, len(r)), r[width:]...)
 		}
 	})
+	// n includes the rows that a BEFORE trigger has skipped.
 	return n - w.Skipped, err
 }
 
@@ -104,6 +105,7 @@ var errTargetDeleted = errors.New("the target of MERGE was deleted")
 
 // chooseAction returns the first WHEN clause that applies to a row of the join; nil if none does.
 func (c *compiledWrite) chooseAction(w *writer, r row.Row) (*mergeAction, error) {
+	// A key column of the target is NULL only if no target row has matched.
 	matched := !r[w.Relation.Key[0]].IsNull()
 	for i := range c.merge {
 		m := &c.merge[i]
@@ -145,6 +147,8 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 	if m.Do == plan.MergeDelete {
 		strength = plan.ForUpdate
 	}
+	// sight identifies the state in which the join has read the row. locked.Changed says that the row differs from that version now, and
+	// locked.Own says that this transaction has written it. As in PostgreSQL, it is an error if a trigger or function has changed it since.
 	locked, err := w.LockSeen(ctx, key, r[:len(w.Relation.Columns)], sight, strength)
 	if err != nil {
 		return err
@@ -157,6 +161,7 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 		return cmp.Or(s.tx.AwaitSeen(ctx), errTargetDeleted) // The deleting commit must be durable before the statement relies on it.
 	}
 	if locked.Changed {
+		// Another transaction has updated the row. Under READ COMMITTED, runWithRestarts then starts the statement again.
 		return txn.ErrChanged
 	}
 	done[string(key)] = true

@@ -127,6 +127,7 @@ func (s *Session) checkAllowed(st plan.Statement) error {
 			return nil
 		}
 	}
+	// A dry run allows INSERT, UPDATE, DELETE and MERGE, because they are rolled back. Its SELECT and EXPLAIN must pass the check below.
 	if s.accessMode == sql.Trial {
 		switch st.(type) {
 		case plan.Modification:

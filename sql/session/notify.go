@@ -67,6 +67,7 @@ type notifyCommand struct {
 	channel, text string
 }
 
+// bytes returns the approximate memory of a command, with 40 bytes for the struct itself.
 func (x notifyCommand) bytes() limit.Bytes { return limit.Bytes(len(x.channel) + len(x.text) + 40) }
 
 type notifyCommandKind uint8
@@ -113,6 +114,7 @@ func (s *Session) queueNotifyCommand(x notifyCommand) {
 		}
 		g.notified[x] = true
 	}
+	// The first command of a transaction resets the size that an earlier transaction has left behind.
 	if len(g.pending) == 0 {
 		g.bytes = 0
 	}
@@ -177,6 +179,7 @@ func (s *Session) runNotifyCommands() {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	// As in PostgreSQL, LISTEN and UNLISTEN take effect first, so a session also gets the notifications of the transaction in which it listens.
 	for _, x := range g.pending {
 		switch x.kind {
 		case listen:
@@ -202,6 +205,7 @@ func (s *Session) runNotifyCommands() {
 		}
 		for _, box := range e.mu.listeners[channelKey{s.database, x.channel}] {
 			box.waiting = append(box.waiting, sql.Notification{PID: s.pid, Channel: x.channel, Payload: x.text})
+			// The 64 bytes are an allowance for the Notification struct.
 			box.size += len(x.channel) + len(x.text) + 64
 			select {
 			case box.wake <- struct{}{}:

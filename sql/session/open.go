@@ -31,6 +31,7 @@ const ReservedSessions = 3
 // Open starts a session. Every protocol opens its sessions here.
 func (d *Database) Open(ctx context.Context, o sql.Options) (sql.Session, error) {
 	if d.o.Standby {
+		// A follower refuses the session while its copy of the roles and passwords may be out of date.
 		if err := d.o.Replication.MayQuery(o.User); err != nil {
 			return nil, err
 		}
@@ -72,9 +73,11 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	if !role.May(&database.Access, catalog.ClassDatabase, catalog.Connect) {
 		return nil, denied("permission denied for database \"%s\"", database.Name).WithDetail("User does not have CONNECT privilege.")
 	}
+	// A user who has logged in through an identity provider has JWT claims, which SQL reads from a setting.
 	if s.hasClaims = o.Claims != ""; s.hasClaims {
 		s.settings.Fix("miracledb.claims", o.Claims)
 	}
+	// secret is the cancel key, which a request to cancel a statement must present.
 	var secret [4]byte
 	_, _ = rand.Read(secret[:])
 	s.secret, s.pid = binary.BigEndian.Uint32(secret[:]), d.nextPID.Add(1)
@@ -126,12 +129,14 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 	}
 	for _, name := range slices.Sorted(maps.Keys(client)) {
 		if name == "user" || name == "database" || name == "replication" {
+			// These startup parameters belong to the protocol, and are not settings.
 			continue
 		}
 		err := schemachange.MayChangeSetting(s.identify().session, name)
 		if err == nil {
 			err = s.startSetting(name, client[name])
 		}
+		// Drivers send client_encoding and DateStyle from their environment (Negotiated), so an unsupported value of these only causes a warning.
 		if errs.Is(err, errs.Invalid) && settings.Negotiated(name) {
 			s.warn(codes.InvalidParameterValue, "%v: its default is used", err)
 		} else if err != nil {

@@ -99,10 +99,13 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 	if s.failed && !st.EndsBlock() {
 		return nil, errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
+	// In a cluster with miracledb.read = latest, prepareConfirmed calls this function again once the node has caught up.
 	p, err := s.prepareConfirmed(ctx, func() (*prepared, error) {
+		// A transaction with uncommitted DDL has a catalog of its own, to which Refresh adds the DDL that others have committed meanwhile.
 		if err := s.changer.Refresh(); err != nil {
 			return nil, err
 		}
+		// A statement with a Shape may share its plan with the statements that differ from it only in integer literals.
 		if ps.Shape != nil {
 			return s.prepareShaped(ctx, ps, types)
 		}
@@ -154,6 +157,7 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	o := bind.Options{Catalog: snap, SearchPath: id.path, ParamTypes: types, As: key.who, Unfiltered: id.rowSecurityOff, Definitions: ddl.Analyze, Warn: s.warn,
 		Literals: &bind.Literals{Session: s.expression(nil)}, Refreshed: s.refreshed, RetypesViews: s.replicates, Context: ctx}
 	if s.changer.Catalog() != nil {
+		// The transaction has uncommitted DDL. The committed catalog tells the binder which materialized views are new, and so have no rows yet.
 		o.Before = s.db.o.Catalog.Current()
 	}
 	o.Variables, o.Calls = variables, &bind.Calls{}
@@ -167,6 +171,7 @@ func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []
 	if inlined != nil {
 		p.inlined = s.newPrepared(st, inlined, params, key.path, o)
 	}
+	// Other sessions must not get a plan that may rely on uncommitted DDL, uncommitted changes of roles, or temporary objects.
 	seesPrivateObjects := s.changer.Catalog() != nil || s.changer.Roles() != nil || len(s.temporaries.records) > 0
 	if variables == nil && p.onlyForTxStart.IsZero() && !seesPrivateObjects {
 		s.db.plans.put(key, p)
@@ -181,6 +186,7 @@ func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, param
 	p.refreshed = len(s.refreshed)
 	p.views = sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
 	p.variables, p.calls = o.Variables, *o.Calls
+	// The binder sets Used if a literal has depended on the session's settings, and Timed if a definition has a literal such as 'today'.
 	if o.Literals.Used {
 		p.literals = s.parsedSettings().literals
 	}
@@ -283,6 +289,7 @@ func (s *Session) keep(name string, p *prepared, source string) error {
 	if len(s.statements) >= maxPrepared {
 		return errs.SQL(codes.InsufficientResources, "more than %d prepared statements", maxPrepared).WithHint("Close those that are no longer used.")
 	}
+	// No rollback undoes this. The count lets runWithRestarts notice that, and fail a statement instead of restarting it.
 	s.preparations++
 	s.statements[name] = namedStatement{p, s.db.o.Clock.Now(), source}
 	return nil
@@ -336,6 +343,7 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 
 func (s *Session) deallocate(st *plan.Deallocate) error {
 	s.preparations++
+	// A statement without a name is DEALLOCATE ALL.
 	if st.Name == "" {
 		clear(s.statements)
 		return nil

@@ -73,6 +73,7 @@ func (s routeAdapter) Lock(ctx context.Context, rel *catalog.Relation, mode txn.
 	return s.lockRelation(ctx, rel, mode)
 }
 
+// Computed returns the rows of a relation that has no stored rows: a sequence or a system catalog.
 func (s routeAdapter) Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error) {
 	if rel.Kind == catalog.Sequence {
 		return s.sequenceRow(ctx, rel)

@@ -26,9 +26,11 @@ func (s *Session) refresh(ctx context.Context, view *catalog.Relation) error {
 	}
 	for _, v := range behind {
 		if !slices.Contains(s.refreshed, v.ID) {
+			// The planner replaces each view in s.refreshed by its query.
 			s.refreshed = append(s.refreshed, v.ID)
 		}
 	}
+	// If the log is an external Kafka cluster, this node must first read the records that the cluster has acknowledged.
 	if err := s.db.o.Sequencer.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -59,11 +61,13 @@ func (s *Session) appendStaleViews(view *catalog.Relation, list []*catalog.Relat
 // canRunViewQuery reports whether the query of a materialized view gives the view's rows when this session runs it.
 func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 	snap := s.snapshot()
+	// A view may keep rows that its current inputs no longer produce. It may also lack rows, because they have expired or the query fails on them.
 	keepsOldRows := view.DefinedByPast() || snap.FindExpiringInput(view) != nil
 	omitsRows := view.SkipsFaults() || view.Expires()
 	if keepsOldRows || omitsRows {
 		return false
 	}
+	// RunsIn reports false if the query depends on the time zone, and the session has another one than the view.
 	return schemachange.RunsIn(view, snap, s.Location())
 }
 

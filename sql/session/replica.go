@@ -37,6 +37,7 @@ func (r *Replica) Catalog() *catalog.Snapshot { return r.s.snapshot() }
 
 // Define runs the DDL statements in text. If one fails, all of them are undone, and the transaction stays usable.
 func (r *Replica) Define(ctx context.Context, text string) error {
+	// The name of this savepoint has a zero byte, so no SQL statement can name it.
 	const mark = "\x00define"
 	tx := r.s.begin()
 	tx.Savepoint(mark)
@@ -85,6 +86,7 @@ func (r *Replica) CommitIn(ctx context.Context, chain *txn.Chain) (wait func() e
 		r.Close()
 		return nil, err
 	}
+	// GuardNames makes the commit fail if a topic that was created meanwhile has taken a name which the transaction's DDL uses.
 	r.s.changer.GuardNames()
 	defer r.s.endTx(true)
 	return chain.Commit(ctx, tx, r.s.txStart)

@@ -74,6 +74,8 @@ func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 		if err == nil {
 			return nil
 		}
+		// A transaction with one snapshot, as under REPEATABLE READ, cannot restart after a concurrent update (ErrChanged). After concurrent DDL
+		// (ErrRedefined) the attempt is undone too, but the error is returned.
 		again := errors.Is(err, txn.ErrChanged) && !tx.HasSnapshot() && attempt < maxAttempts
 		if !again && !errors.Is(err, route.ErrRedefined) {
 			return err
@@ -89,6 +91,7 @@ func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 		if undo != nil || !again {
 			return cmp.Or(undo, err) // The plan is out of date, and runReplanning plans the statement again.
 		}
+		// The transaction's catalog must lose the DDL that the rollback has undone. The snapshot for stable functions (s.moment) is out of date too.
 		if err := s.changer.Rewind(); err != nil {
 			return err
 		}
@@ -120,6 +123,7 @@ func modifiesInWith(st plan.Statement) bool {
 	case *plan.Explain:
 		return st.Analyze && modifiesInWith(st.Statement)
 	case plan.Modification:
+		// The first target is the statement's own, so any further one belongs to a WITH.
 		return len(plan.Targets(st)) > 1
 	}
 	return st.Input() != nil && plan.Modifies(st.Input())
@@ -153,6 +157,7 @@ func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Val
 		r, err := s.runPlan(ctx, current, args)
 		redefinedSincePlan := errors.Is(err, route.ErrRedefined) && s.db.o.Catalog.Current().Position() != current.catalog.Position()
 		stale := errors.Is(err, schemachange.ErrStale) || redefinedSincePlan
+		// If s.tx has changed, the statement has ended the transaction itself, and the savepoint no longer exists.
 		if !stale || s.tx != tx {
 			return r, err
 		}

@@ -58,6 +58,7 @@ func (s *Session) routineStack() *routine.Stack {
 // if the routine computes from its arguments alone.
 func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catalog.Routine, error) {
 	s, r := h.s, called
+	// The caller's plan may have an older definition of the routine, so the current one is looked up. A DO block (id 0) is not in the catalog.
 	if snap := s.snapshot(); r.ID != 0 {
 		if r = snap.Routine(r.ID); r == nil || !slices.EqualFunc(r.Params, called.Params, func(a, b catalog.Param) bool { return a.Mode == b.Mode }) {
 			return nil, nil, errs.SQL(codes.UndefinedFunction, "%s %s was dropped or changed", called.Kind, called.Name)
@@ -67,9 +68,11 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 		}
 	}
 	s.begin()
+	// As in PostgreSQL, a procedure may not commit if it is SECURITY DEFINER or has SET clauses.
 	callee := &host{environment: environment{s: s, nested: h.nested}, readOnly: r.Volatility != "volatile",
 		mayCommit: h.allowsCommit && r.Kind == catalog.Procedure && !r.SecurityDefiner && len(r.Settings) == 0}
 	if callee.readOnly {
+		// A STABLE or IMMUTABLE routine reads the snapshot of the statement that calls it.
 		callee.moment = h.moment
 	}
 	if r.SecurityDefiner {
@@ -79,6 +82,7 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 	}
 	for _, setting := range r.Settings {
 		name, value, _ := strings.Cut(setting, "=")
+		// The setting role is saved too, because a change of session_authorization resets it.
 		callee.restore = append(callee.restore, s.settings.Keep(name), s.settings.Keep("role"))
 		if err := s.setOne(&plan.Set{Name: name, Value: value, Local: true}); err != nil {
 			callee.Leave()
@@ -148,6 +152,7 @@ func (h *host) Prepare(st *parse.Statement, vars *routine.Variables) (routine.St
 	if h.readOnly && (!selects || !p.plan.ReadOnly() || p.modifiesInWith) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s is not allowed in a non-volatile function", plan.WriteName(p.plan))
 	}
+	// A live query sets onPrepare to learn what its functions read.
 	if note := h.s.routines.onPrepare; note != nil {
 		if err := note(p); err != nil {
 			return nil, err
@@ -174,6 +179,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 		return each(r)
 	}
 	if _, writes := st.Plan().(plan.Modification); interleaved && (writes || st.(*prepared).modifiesInWith) {
+		// EndTransaction refuses COMMIT and ROLLBACK inside a loop over a statement that writes.
 		h.s.routines.writingLoops++
 		defer func() { h.s.routines.writingLoops-- }()
 	}
@@ -185,6 +191,7 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	default:
 		err = drain(ctx, r, counting)
 	}
+	// The function each returns ErrEnough if it needs no further rows.
 	if err != nil && err != routine.ErrEnough {
 		return n, h.s.clientError(ctx, err)
 	}
@@ -209,6 +216,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	outer := s.routines.caller
 	changes := s.begin().Count()
 	defined := len(s.tx.Records())
+	// The statement inherits the routine's snapshot through s.routines.caller.
 	s.routines.caller = h
 	defer func() { s.routines.caller = outer }()
 	if r, err = s.runReplanning(ctx, p, args); err != nil {
@@ -216,9 +224,11 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	}
 	s.audit(r.tag, p.statement.Text())
 	if s.tx.Count() > changes {
+		// This count tells an enclosing statement that a function has changed rows while it ran.
 		s.routines.writes++
 	}
 	if s.writes != nil {
+		// s.writes remembers the ranges of row changes of finished statements. Rewind removes from them the changes that have been rolled back.
 		s.writes.Rewind()
 	}
 	if err := h.checkNotInUse(p.plan, defined); err != nil {
@@ -265,6 +275,7 @@ func (h *host) Try(body func() error) (undone bool, _ error) {
 	if err := control(plan.Savepoint); err != nil {
 		return false, err
 	}
+	// The body must not end the transaction, because that would remove the savepoint.
 	mayCommit := h.mayCommit
 	h.mayCommit = false
 	err := body()
@@ -276,6 +287,7 @@ func (h *host) Try(body func() error) (undone bool, _ error) {
 
 // Open runs a DECLARE for a routine, and returns the cursor's name. If name is "", it generates one.
 func (h *host) Open(name string, declare routine.Statement, args []row.Value) (string, error) {
+	// A session may have as many cursors as prepared statements.
 	if len(h.s.cursors) >= maxPrepared {
 		return "", errs.SQL(codes.InsufficientResources, "more than %d open cursors", maxPrepared)
 	}
@@ -300,6 +312,7 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	if err != nil {
 		return "", err
 	}
+	// The prepared DECLARE is shared between calls, so a copy gets the cursor's name. The copy reuses the executable form of the query.
 	renamed := &prepared{plan: &st, statement: p.statement, calls: p.calls}
 	renamed.once.route = query
 	outer := h.s.routines.caller
@@ -327,6 +340,7 @@ func (h *host) EndTransaction(commit, chain bool) (err error) {
 	if s.routines.writingLoops > 0 {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "cannot perform transaction commands inside a cursor loop that is not read-only")
 	}
+	// The queries of running FOR loops end with the transaction, so their remaining rows are stored first.
 	for _, loop := range s.routines.loops {
 		if err := loop.materialize(s.statementContext(), s); err != nil {
 			return err

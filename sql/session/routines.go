@@ -100,12 +100,15 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	if h := s.routines.caller; h != nil {
 		f.nested, f.moment = h.nested, h.moment
 	}
+	// p.calls.Stable is set if a called function must see the tables as its statement does. A CALL takes no such snapshot.
 	if _, calls := p.plan.(*plan.Call); p.calls.Stable && !f.moment.Open() && !calls {
 		if f.moment, err = s.reader.FixMoment(ctx); err != nil {
 			return nil, err
 		}
 		own = f.moment
 	}
+	// The statement appends its targets to writeTargets, and outer is the length to which that list returns afterwards. A plain query reads the
+	// same snapshot as its stable functions.
 	moment, outer := f.moment, len(s.routines.writeTargets)
 	if _, selects := p.plan.(*plan.Select); selects && p.plan.ReadOnly() && !p.modifiesInWith {
 		f.reads.ReadAt(moment)
@@ -137,9 +140,11 @@ func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*re
 		return nil, err
 	}
 	s.begin()
+	// A procedure may commit outside a transaction block, or if a procedure that may commit calls it.
 	callerMayCommit := s.routines.caller != nil && s.routines.caller.mayCommit
 	env := &environment{s: s.Session, allowsCommit: !s.inBlock() || callerMayCommit}
 	v, err := call(s.expressionIn(args, env), nil)
+	// Only a procedure with OUT or INOUT parameters has result columns, and it returns their values as one record.
 	if err != nil || st.Columns == nil {
 		return s.commandResult(p, err)
 	}

@@ -69,6 +69,7 @@ func (s *frame) checkPolicies(ctx context.Context, rel *catalog.Relation, list [
 		if ok {
 			continue
 		}
+		// This check is not a policy, but the condition of the view through which ON CONFLICT would update the existing row.
 		if p.View != "" {
 			return errs.SQL(codes.ObjectNotInPrerequisiteState, "conflicting row is not visible through view %q", p.View)
 		}
@@ -110,6 +111,7 @@ func (s *Session) redactDetail(err error) error {
 	if who.Super || !errors.As(err, &e) {
 		return err
 	}
+	// SQLSTATE class 23 is integrity_constraint_violation.
 	violatesConstraint := len(e.State) == 5 && e.State[:2] == "23"
 	if !violatesConstraint || e.Detail == "" || e.Table == "" {
 		return err

@@ -27,6 +27,7 @@ func (s *Session) set(st *plan.Set) error {
 	if st.Local && !s.inBlock() {
 		s.warn(codes.NoActiveSQLTransaction, "%s can only be used in transaction blocks", st.Form())
 	}
+	// One statement may set several modes, as SET TRANSACTION ISOLATION LEVEL ... READ ONLY does. Next links them.
 	for ; st != nil; st = st.Next {
 		if err := s.setOne(st); err != nil {
 			return err
@@ -49,6 +50,7 @@ func (s *Session) setOne(st *plan.Set) (err error) {
 	key := settings.Key(st.Name)
 	switch {
 	case key == "transaction_snapshot":
+		// SET TRANSACTION SNAPSHOT imports an earlier state, which a user who has logged in through an identity provider may not read.
 		if err := s.mayReadPast(); err != nil {
 			return err
 		}
@@ -66,6 +68,7 @@ func (s *Session) setOne(st *plan.Set) (err error) {
 	if err := s.putSetting(st.Name, st.Value, st); err != nil || key != "session_authorization" {
 		return err
 	}
+	// As in PostgreSQL, SET SESSION AUTHORIZATION also undoes SET ROLE.
 	return s.putSetting("role", "none", st)
 }
 
@@ -111,6 +114,7 @@ func (s *Session) Setting(name string) (string, bool) {
 		return v, true
 	}
 	if p := settings.Lookup(name); p != nil && p.Name == ageSetting {
+		// The setting miracledb.age is a follower's replication lag, which is computed at each read.
 		return p.Show(s.db.ageInMilliseconds()), true
 	}
 	return s.settings.Get(name)
@@ -118,6 +122,7 @@ func (s *Session) Setting(name string) (string, bool) {
 
 // Reports returns the settings for ParameterStatus messages that have changed since the last call.
 func (s *Session) Reports() []sql.Setting {
+	// Untold is false if no reported setting can have changed since the last call.
 	if !s.settings.Untold() {
 		return nil
 	}

@@ -45,6 +45,8 @@ func sameForAllValues(st plan.Statement, shape *parse.Shape) bool {
 			}
 		}
 	}
+	// The pattern is one table with WHERE key1 = $1 AND key2 = $2, and any select list. shape.Equal lists the columns that WHERE compares with a
+	// parameter, and must include the whole primary key.
 	n := st.Input()
 	if p, ok := n.(*plan.Project); ok {
 		n = p.Input

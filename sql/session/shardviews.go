@@ -39,6 +39,7 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 	defer cancel()
 	o := &s.db.o
 	request.Patience = statusLag
+	// Convene chooses a snapshot at or after the log's end that all shards share, and team asks the shards at that snapshot.
 	team, err := o.Shards.Convene(ctx, o.Versions, o.Log.End())
 	if err == nil {
 		defer team.Release()
@@ -57,10 +58,12 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 	ask := sync.OnceValue(func() map[delta.RelationID]dist.ViewStatus { return e.askShards(dist.StatusRequest{}) })
 	for i := range list {
 		v := &list[i]
+		// The shards are asked at most once, and only if a view needs them. ask returns nil if they have not answered.
 		if slices.ContainsFunc(snap.WithSources(v.Relation), snap.Sharded) && ask() == nil {
 			v.Unavailable = e.shardsErr
 		}
 		late := int64(0)
+		// InShards lists the view itself if each shard stores some of its rows, and the internal views that compute its partial results.
 		for _, rel := range snap.InShards(v.Relation) {
 			all, known := ask()[rel.ID]
 			if !known || v.Broken != nil {
@@ -72,6 +75,7 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 			late += all.Late
 			v.Lag = max(v.Lag, all.Lag)
 			v.Faults, v.Late = v.Faults+all.Faults, late
+			// A shard reports either failing rows that make the view unreadable (Failure), or the reason why the view has stopped (Broken).
 			if err := all.Trouble.Err(snap, v.Relation); err != nil {
 				v.Backfilling = false
 				if !errors.As(err, &v.Failure) {
@@ -91,6 +95,7 @@ func (e *environment) withShardFaults(view *catalog.Relation, own []version.Faul
 	}
 	all := e.askShards(dist.StatusRequest{View: view.ID, Faults: most})
 	if all != nil && view.Spread != nil {
+		// Each shard stores some of the view's rows (Spread), so the shards' answer already includes this node's own faults.
 		own = nil
 	}
 	for _, rel := range relations {
@@ -117,6 +122,7 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 // sharded cluster, where a view that merges the shards' partial results receives them through a later commit.
 func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Relation) error {
 	o := &s.db.o
+	// A frozen log, as on a restored shard, never gets that commit.
 	if o.Frozen || o.Catalog.Current().ExchangedSources(relations...) == nil {
 		return nil
 	}

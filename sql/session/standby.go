@@ -110,6 +110,7 @@ func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) err
 	if s.db.o.Standby && !st.ReadOnly() { // A write on a follower needs no check here, because frame.execute refuses it.
 		return nil
 	}
+	// A transaction that has its snapshot already cannot see newer data, so only other statements wait or check the lag.
 	if !s.hasSnapshot() {
 		if err := s.awaitLatest(ctx); err != nil {
 			return err
@@ -131,6 +132,7 @@ func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) err
 // checkAge fails if this follower's replication lag exceeds the setting miracledb.max_age. Zero means no limit.
 func (s *Session) checkAge() error {
 	most, age := s.settings.Milliseconds("miracledb.max_age"), s.db.age()
+	// With miracledb.read = latest the statement has just waited for all writes, so the lag does not matter.
 	if most == 0 || age <= most || s.parsedSettings().Latest {
 		return nil
 	}

@@ -99,6 +99,7 @@ func (d *Database) Standing(ctx context.Context, r StandingRequest) (q *Standing
 // held is not nil, the session reads both the catalog and the rows from that snapshot.
 func (d *Database) planStanding(ctx context.Context, r StandingRequest, held route.Version, use func(context.Context, *Session, *Standing, *StandingPlan) error) (err error) {
 	q := &Standing{db: d, request: r}
+	// q.checked lets Check skip planning while the current roles and catalog stay the same. It is not set if the plan uses the catalog of held.
 	if held == nil {
 		q.checked.Store(new(d.planningInputs()))
 	}
@@ -170,6 +171,8 @@ func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 	if err := reads.add(p.Plan, prep.catalog); err != nil {
 		return err
 	}
+	// asksSession is set if the query needs the session's state, calls a function that uses more than its arguments (not Sealed), or reads a
+	// relation without a change feed, such as a system catalog. Other styles than the default, lookup() and late_rows() also rule out a circuit.
 	asksSession := plan.SessionNeed(p.Plan) != "" || callsRoutine(p.Plan, func(r *expr.Routine) bool { return !r.Sealed })
 	p.NeedsSession = !s.hasCircuitStyles()
 	plan.EachNode(p.Plan, func(n plan.Node) {
@@ -224,6 +227,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	q.MaxQueries, _ = strconv.Atoi(s.settings.Value("miracledb.max_live_queries"))
 	kilobytes, _ := strconv.Atoi(s.settings.Value("miracledb.live_query_memory"))
 	q.MaxMemory, q.Timeout = limit.Bytes(kilobytes)*limit.KiB, s.settings.Milliseconds("statement_timeout")
+	// redefined is the last Position at which DDL changed the meaning of the query's relations or result types.
 	redefined := s.db.o.Catalog.Redefined(p.Relations, nil, p.Plan.OutputTypes())
 	shape := fmt.Appendf(nil, "%q %x %v", q.request.Text, p.Fingerprint(), redefined)
 	for _, name := range []string{"TimeZone", "DateStyle", "IntervalStyle"} {
@@ -244,6 +248,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	}
 	binding := fmt.Appendln(nil, q.Login, q.role)
 	if p.NeedsSession {
+		// A query that runs in a session may read any JWT claim, and not only those among its arguments.
 		binding = strconv.AppendQuote(binding, q.request.Claims)
 		// Snapshots of the data do not include the roles. A change of roles changes the digest and so ends the subscription, because a function must
 		// not see new roles together with older rows.
@@ -304,6 +309,7 @@ func (q *Standing) RunNoting(ctx context.Context, held route.Version, past log.P
 // runByRow runs a subscriber's plan in the row executor (sql/exec), and passes its rows to yield.
 func (s *Session) runByRow(ctx context.Context, r *route.Route, args []row.Value, yield func(row.Row) error) error {
 	f := s.newFrame()
+	// Finite bounds the query's recursions and generated series, as in a materialized view.
 	f.reads.Finite = true
 	rows, err := f.reads.OpenByRow(ctx, r, args)
 	if err != nil {

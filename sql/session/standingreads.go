@@ -48,6 +48,7 @@ func (r *Reads) add(n plan.Node, in *catalog.Snapshot) (err error) {
 		}
 	})
 	plan.WalkAll(n, func(e expr.Expr, _ int) {
+		// The result of a built-in function such as now() can change by itself. That of a function such as current_user is fixed for a subscriber.
 		if call, ok := e.(*expr.Call); ok && call.Func.Routine == nil && !call.Func.Repeatable() && !parametric.OfSubscriber(call.Func) {
 			r.Untracked = true
 		}
@@ -75,6 +76,7 @@ var errNoArgument = errs.SQL(codes.QueryCanceled, "the function reads more than 
 // claim. It appends the value to ctx.Params, and replaces the call in the plan by that parameter. Subscribers can then share a circuit, which
 // cannot run such a function.
 func (s *Session) callsAsParameters(query plan.Node, ctx *expr.Ctx) plan.Node {
+	// Equal calls are evaluated only once. replacements[i] is the parameter for calls[i], or the call itself if it must stay in the plan.
 	var calls, replacements []expr.Expr
 	return plan.RewriteExprs(query, func(e expr.Expr, _ int) expr.Expr {
 		return expr.Rewrite(e, func(e expr.Expr) expr.Expr {
@@ -110,6 +112,7 @@ func mayBecomeParameter(call *expr.Call) bool {
 // as the clock, or if its value is too large. ok is also false after an error. The error is dropped, because the call then stays in the query,
 // which may never evaluate it.
 func (s *Session) tryCall(call *expr.Call, ctx *expr.Ctx) (v row.Value, ok bool) {
+	// alone stays true as long as the function has depended on the subscriber alone.
 	alone := true
 	s.routines.onPrepare = func(p *prepared) error {
 		var r Reads

@@ -29,6 +29,7 @@ func (d *Database) Start(ctx context.Context) error {
 		}
 	}
 	s := d.newInternalSession()
+	// The flag starting makes the commits below skip the backfill of materialized views, because the stores cannot be queried yet.
 	s.starting = true
 	defer func() { _ = s.Close() }()
 	if err := s.changer.RaiseMappings(ctx); err != nil {
@@ -58,6 +59,7 @@ func (d *Database) Start(ctx context.Context) error {
 	}
 	held, err := d.o.Versions.Acquire(timeoutCtx, ticket.Position)
 	if err != nil && timeoutCtx.Err() != nil && ctx.Err() == nil {
+		// Only RecoveryPatience has run out, so the views go on recovering while the server starts.
 		return d.o.WaitApplied(ctx, ticket.Position)
 	}
 	if err != nil {

@@ -57,6 +57,7 @@ func (t *statistics) add(key pgcatalog.StatementKey, p *prepared, ms float64, ro
 			t.mu.entries[key] = e
 		}
 	}
+	// Welford's method multiplies the differences of ms from the mean before and after this call.
 	before := ms - e.Total/float64(max(1, e.Calls))
 	e.Calls++
 	e.Rows += rows
@@ -142,6 +143,7 @@ func (s *Session) measure(p *prepared, role uint32, began time.Time, r *result, 
 	took := time.Since(began)
 	s.db.o.Meter.Ran(took)
 	if named, ok := p.plan.(*plan.Execute); ok {
+		// An EXECUTE is recorded under the prepared statement that it has run.
 		p = cmp.Or(s.statements[named.Name].prepared, p)
 	}
 	if err != nil {

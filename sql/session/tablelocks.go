@@ -24,6 +24,7 @@ func (s *Session) lockTables(ctx context.Context, st *plan.Lock) error {
 	}
 	// st.Mode and txn.Mode list PostgreSQL's lock modes in the same order, but st.Mode is 0 for ACCESS SHARE.
 	mode := txn.AccessShare + txn.Mode(st.Mode)
+	// As in PostgreSQL, a standby allows the modes up to ROW EXCLUSIVE.
 	if err := s.db.refuseOnStandby("LOCK TABLE"); err != nil && mode > txn.RowExclusive {
 		return err
 	}
@@ -47,6 +48,7 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 			return errs.SQL(codes.LockNotAvailable, "could not obtain lock on relation %q", rel.Name)
 		}
 		if err == nil && s.tx.ExcludesWriters(rel.ID) {
+			// Kafka producers write to the relation too, so a lock that excludes writers must also hold them back.
 			err = s.tx.HoldProducers(ctx, rel.ID)
 		}
 		if err == nil { // DDL may have replaced the relation during the wait for the lock.
@@ -77,11 +79,13 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 	if s.tx != nil {
 		s.noteUsed(rel)
 		if mode > txn.AccessShare && rel.Kind != catalog.Sequence && !rel.Temporary() {
+			// The statement may see the table's newest rows, which the session's later reads of materialized views must then include.
 			s.hasTriedWrites = true
 		}
 		if err := s.tx.LockTable(ctx, rel.ID, mode, s.lockTimeout()); err != nil {
 			return err
 		}
+		// DDL may have committed during the wait, and Refresh adds it to the transaction's own catalog.
 		return s.changer.Refresh()
 	}
 	if !s.db.o.Sequencer.MayHaveStrongLock(rel.ID) {

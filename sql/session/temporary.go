@@ -73,6 +73,7 @@ func (s *Session) checkTemporaryRoom(p temporaryPart) error {
 func (s *Session) takeTemporary() temporaryPart {
 	var p temporaryPart
 	if _, ok := s.snapshot().Namespace(catalog.TemporarySchema); !ok {
+		// A session without the temporary schema has no temporary objects.
 		return p
 	}
 	snap := s.snapshot()
@@ -117,7 +118,7 @@ func (s *Session) keepTemporary(p temporaryPart) error {
 					return err
 				}
 			}
-		case r.Dropped:
+		case r.Dropped: // The transaction has both created and dropped the object.
 		case at < 0:
 			t.records = append(t.records, r)
 		default:

@@ -156,6 +156,7 @@ func (s *Session) keepEffects(savepoint string) {
 	s.settings.Release(savepoint)
 	s.notifyState.release(savepoint)
 	s.txAdvisory.keepSavepoints(s.tx.Savepoints())
+	// s.tx has released the savepoint already, so its number is one above the count. Its cursors pass to the enclosing savepoint.
 	s.endReadOnly(s.tx.Savepoints() + 1)
 	for _, c := range s.cursors {
 		c.level = min(c.level, s.tx.Savepoints())
@@ -212,6 +213,7 @@ func (s *Session) endBlock(ctx context.Context, st *plan.Transaction) (*result, 
 		s.warn(codes.NoActiveSQLTransaction, "there is no transaction in progress")
 	}
 	level := s.level
+	// A read-only mode that was set after a savepoint ends with that savepoint, so AND CHAIN does not keep it.
 	readOnly := s.readOnly && s.readOnlyAt == 0
 	deferrable := s.deferrable
 	tag := st.Tag()

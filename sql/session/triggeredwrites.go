@@ -54,6 +54,7 @@ func (s *frame) fireBeforeStatement(w *writer, st plan.Statement) (err error) {
 	if s.triggers == nil {
 		return nil
 	}
+	// w.Fire only makes w run triggers from now on, and w.Announce runs the statement-level BEFORE triggers. A restart counts the skipped rows anew.
 	w.Fire(s.triggers)
 	w.Skipped = 0
 	s.routines.writeTargets = append(s.routines.writeTargets, w.Relation)
@@ -105,6 +106,7 @@ func compileViewWrite(m plan.Modification) (c *compiledWrite, err error) {
 			return c, c.compileSource(st.With, st.Source, st.Returning)
 		}
 	case *plan.Update:
+		// The subqueries of SET become further columns of the source query.
 		source, sets := projectSetSubqueries(st.Source, st.Set)
 		c.set, err = expr.CompileAll(sets)
 		if st.CurrentOf == "" {
@@ -138,6 +140,8 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	defer ret.discard()
 	n, err := s.withSubqueries(ctx, &c.subqueries, w, args, func() (n int64, err error) {
 		err = s.eachSourceRow(ctx, p, c, args, func(in row.Row, _ txn.ReadState) (err error) {
+			// For an INSERT, in has the values of the listed columns. For an UPDATE or DELETE, it begins with the view's existing row. out becomes the
+			// row that RETURNING sees, and old and next are the trigger's OLD and NEW.
 			var old, next row.Row
 			out := slices.Clone(in)
 			if st, inserts := m.(*plan.Insert); inserts {
@@ -156,6 +160,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 			if event != catalog.OnDelete {
 				next = out[:width]
 			}
+			// For a view, Before runs the INSTEAD OF triggers. done is false if one fails or returns NULL, and the row is then not counted.
 			if done, err := s.triggers.Before(view, assigned, old, next); !done {
 				return err
 			}
@@ -167,6 +172,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 	if err == nil {
 		err = s.triggers.Conclude(view, event)
 	}
+	// With a data-modifying WITH, frame.run fires the AFTER triggers once the whole statement has run.
 	if err == nil && !s.hasModifyingCTE {
 		err = s.triggers.finish()
 	}
@@ -174,6 +180,7 @@ func (s *frame) writeView(ctx context.Context, p *prepared, m plan.Modification,
 		return nil, err
 	}
 	if event == catalog.OnInsert {
+		// PostgreSQL's tag is "INSERT oid count", and the OID is always 0.
 		tag += " 0"
 	}
 	return ret.result(p, tag+" "+strconv.FormatInt(n, 10)), nil

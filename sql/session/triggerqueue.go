@@ -82,6 +82,7 @@ func (q *triggerQueue) close() {
 func (f *triggerRunner) After(rel *catalog.Relation, assigned []int, old, next row.Row, from, to int) error {
 	c := rowChange(assigned, old, next)
 	on := f.find(rel, c.event)
+	// The rows are kept only if a trigger for this event has a transition table (REFERENCING). Hold charges them to the memory limit of routines.
 	if slices.ContainsFunc(on.list, func(t trigger) bool { return t.Events == c.event && (t.OldTable != "" || t.NewTable != "") }) {
 		size := old.Bytes() + next.Bytes()
 		on.old = append(on.old, on.record(old))

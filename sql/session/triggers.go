@@ -69,6 +69,7 @@ func (t *trigger) mayReadTablesBetweenRows(snap *catalog.Snapshot) bool {
 
 func (t *trigger) compile(def *catalog.TriggerDef, rel *catalog.Relation, snap *catalog.Snapshot) error {
 	t.TriggerDef, t.function = def, &routine.Function{Def: snap.Routine(def.Function), Result: routine.Type{Type: rel.RowType()}}
+	// The built-in suppress_redundant_updates_trigger has no definition in the catalog.
 	if t.function.Def == nil && def.Function != catalog.SuppressUpdates {
 		return errs.SQL(codes.UndefinedFunction, "the function of trigger %q was dropped", def.Name)
 	}
@@ -160,6 +161,7 @@ func (f *triggerRunner) reset() {
 		return
 	}
 	f.queue.close()
+	// A negative size returns the memory of the transition tables.
 	_ = f.s.routines.stack.Hold(-f.transitionBytes)
 	f.events, f.transitionBytes = nil, 0
 }
@@ -307,8 +309,10 @@ func (f *triggerRunner) Before(rel *catalog.Relation, assigned []int, old, next 
 	err := f.eachDue(on, timing, c, func(i int) error {
 		v, err := f.run(on, i, on.record(old), on.record(next))
 		if err != nil || v.IsNull() {
+			// ErrEnough stops eachDue, so the remaining triggers do not run for a skipped row.
 			return cmp.Or(err, routine.ErrEnough)
 		}
+		// The record that the trigger has returned becomes the new row. A DELETE has no new row.
 		for k := 0; k < len(on.visible) && next != nil; k++ {
 			next[on.visible[k]] = v.List()[k]
 		}
