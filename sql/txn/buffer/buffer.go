@@ -100,6 +100,7 @@ func (b *Buffer) WriteUnused(c *Change, stored Stored, locks Locks) error {
 // row is known, the record keeps that row's stored bytes as its old row, so that the commit can pass them on (Replaced).
 func (b *Buffer) write(c *Change, stored Stored, e entry) error {
 	kind, owner := byte(plainChange), b.definitionOf(c.Relation)
+	// The last term requires that stored and the change agree on whether the row has existed.
 	if stored.Known && e.last == nowhere && (stored.Row == nil) == (c.Old == nil) {
 		kind = storedChange
 	}
@@ -136,6 +137,7 @@ func (b *Buffer) Claim(index delta.RelationID, value, key []byte) error {
 		return err
 	}
 	data := appendField(appendHeader(b.emptyScratch(), claim, uint32(index), b.count, e.last), value)
+	// A claim has an empty field for the old row, and the row's key in the field for the new row.
 	e.last = b.add(appendField(appendField(data, nil), key), claimValues)
 	b.setEntry(index, value, e)
 	return nil
@@ -155,11 +157,13 @@ func (b *Buffer) add(data []byte, values int) int64 {
 // Spill moves the records that are in memory to disk. After an error, all changes can still be read.
 func (b *Buffer) Spill() error {
 	b.large = true
+	// The B-trees for index scans cover only records in memory. The next scan adds the spilled records to the order on disk instead.
 	b.orders.inMemory = nil
 	if err := b.records.Spill(); err != nil {
 		return err
 	}
 	b.spilledSize = b.size
+	// The entries of b.starts for the records that were just spilled are thinned out to diskStride.
 	kept := b.starts[:b.sparse]
 	for _, p := range b.starts[b.sparse:] {
 		if len(kept) == 0 || p.offset-kept[len(kept)-1].offset >= diskStride {

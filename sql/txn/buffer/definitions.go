@@ -38,6 +38,7 @@ type redefinition struct {
 
 // definitionOf returns the index of rel's entry in b.definitions, and adds an entry if there is none.
 func (b *Buffer) definitionOf(rel *catalog.Relation) int {
+	// A new entry inherits repeats from the relation's earlier entries, because that flag describes the whole relation.
 	repeats := false
 	for i := len(b.definitions) - 1; i >= 0; i-- {
 		d := &b.definitions[i]
@@ -65,6 +66,7 @@ func (b *Buffer) noteChange(position int, key []byte, previous int64) {
 		d.rows++
 		return
 	}
+	// The row has been changed before. If that change precedes the last call of Watch, Revised must report it.
 	b.revise(previous)
 	if !d.repeats {
 		for _, other := range b.definitionsOf(d.rel.ID) {
@@ -90,6 +92,7 @@ func (b *Buffer) Redefine(id delta.RelationID, rel *catalog.Relation) {
 	for i, d := range b.definitionsOf(id) {
 		b.redefined = append(b.redefined, redefinition{i, d.rel})
 		b.revise(d.first.offset)
+		// The B-trees for index scans were built with the old schema. The next scan builds them again.
 		b.orders.inMemory = nil
 		d.rel, d.dropped = cmp.Or(rel, d.rel), rel == nil
 	}

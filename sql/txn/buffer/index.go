@@ -44,6 +44,7 @@ func (b *Buffer) boundIndex() error {
 
 // unindex points the index entry of a record's key back to the previous record, for a rollback.
 func (b *Buffer) unindex(r *Record) error {
+	// The owner of a claim is the id of its unique index. A change of a row is indexed under its table's id, and only if the table has a key.
 	id := delta.RelationID(r.owner)
 	if r.kind != claim {
 		if !r.Relation.Keyed() {

@@ -130,10 +130,12 @@ func (b *Buffer) move(o *memoryOrder, to int64, keep bool) error {
 			changes = append(changes, r)
 		}
 	}
+	// To undo changes, the loop below takes them newest first, and swaps the row versions before and after each.
 	if to < o.end {
 		slices.Reverse(changes)
 	}
 	for i := range changes {
+		// The B-tree has no entries for records on disk, so a previous version on disk counts as none.
 		before, after, err := b.versions(o.order, &changes[i], b.records.Spilled())
 		if err != nil {
 			return err
@@ -171,6 +173,7 @@ func (b *Buffer) rollbackOrders(to int64) error {
 		}
 		o.end, o.removed = min(o.end, to), min(o.removed, to)
 	}
+	// A rollback into the records on disk removes all records in memory, so the B-trees are dropped.
 	if to < b.records.Spilled() {
 		b.orders.inMemory = nil
 	}
@@ -225,6 +228,7 @@ func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 		o = &diskOrder{order: by, prefix: binary.BigEndian.AppendUint32(nil, all.prefixes), end: b.first(by.rel.ID).offset}
 		all.onDisk[by.id()] = o
 	}
+	// DDL may have replaced the definition of the table or the index since the last scan.
 	o.order = by
 	for r, err := range b.scan(o.end, b.records.Spilled()) {
 		if err == nil && r.changes(by.rel.ID) {
@@ -241,6 +245,7 @@ func (b *Buffer) diskOrder(by order, end int64) (_ *diskOrder, err error) {
 // addEntries adds the index entries of a change to o, and removes those of the row version that it replaces. If keep is set, it removes nothing,
 // because a Snapshot from before the change may need those entries.
 func (b *Buffer) addEntries(o *diskOrder, r *Record, keep bool) error {
+	// versions ignores a previous change before the offset from. With keep it thus finds no previous version, and no entry is removed.
 	from := b.first(o.rel.ID).offset
 	if keep {
 		from = r.offset
@@ -262,6 +267,7 @@ func (b *Buffer) addEntries(o *diskOrder, r *Record, keep bool) error {
 // restoreEntries puts back the index entries that were removed by the changes at and after the offset from, which are being rolled back.
 func (b *Buffer) restoreEntries(o *diskOrder, from int64) error {
 	for r, err := range b.scan(from, o.removed) {
+		// The version to restore is a row's last change before from, to which only the row's first undone change points.
 		if err == nil && r.changes(o.rel.ID) && r.previous != nowhere && r.previous < from {
 			var previous Record
 			if previous, err = b.recordAt(r.previous); err == nil {
@@ -294,6 +300,7 @@ func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper
 		return nil, err
 	}
 	found := recent.entries(lower, upper, reverse, n)
+	// Large reports whether the relation has changes on disk too.
 	if !s.Large(rel.ID) {
 		return found, nil
 	}
@@ -302,8 +309,10 @@ func (s *Snapshot) Entries(rel *catalog.Relation, x *catalog.Index, lower, upper
 		return nil, err
 	}
 	if upper == nil {
+		// This bound is above all keys, and keeps the range within the order's prefix.
 		upper = row.After(nil)
 	}
+	// Up to n entries from disk join those from memory. The first n of the merged list, without duplicates, are the result.
 	most := len(found) + n
 	err = s.b.orders.entries.Range(slices.Concat(o.prefix, lower), slices.Concat(o.prefix, upper), reverse, func(entry, key []byte) bool {
 		if len(key) == 0 { // An empty value marks an entry that has been removed.

@@ -50,6 +50,7 @@ func (s *Snapshot) Dense(rel delta.RelationID) bool {
 	if !s.Large(rel) {
 		return false
 	}
+	// changed is the number of changed rows. The scan is cheaper if its length in bytes is at most the cost of one lookup for each of them.
 	var changed int64
 	for _, d := range s.b.definitionsOf(rel) {
 		changed += int64(d.rows)
@@ -111,6 +112,7 @@ func (r *Reader) Next() (changes []Change, err error) {
 
 // isLast reports whether a change is the last one of its row within the Snapshot. Changes that were made after the Snapshot do not count.
 func (s *Snapshot) isLast(r *Record) (bool, error) {
+	// The answer for the whole Buffer holds for the Snapshot too if it is true, or if no change has been made since the Snapshot.
 	if last, err := s.b.IsLast(r); last || err != nil || s.end.number == s.b.count {
 		return last, err
 	}

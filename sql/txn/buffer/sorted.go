@@ -38,10 +38,12 @@ func (s *Sorted) Sort(ctx context.Context) error {
 	for rel := range b.Relations {
 		versions[rel.ID]++
 	}
+	// unsorted marks the definitions whose records go through the sorter, and the offsets [from, to) cover all those records.
 	from, to := b.records.End(), int64(0)
 	unsorted := make([]bool, len(b.definitions))
 	for i := range b.definitions {
 		d := &b.definitions[i]
+		// A rollback does not lower d.end, which may therefore lie beyond the last record.
 		end := min(d.end, b.records.End())
 		isDense := len(versions) == 1 || end-d.first.offset <= int64(d.count)*maxRunGap
 		switch {
@@ -105,6 +107,7 @@ func (s *Sorted) eachSorted(table delta.RelationID, fn func(key, encoded []byte)
 			err = fn(lastKey, lastRow)
 		}
 		lastKey, lastRow = key, encoded
+		// An empty value is a deleted row, for which fn must get nil.
 		if len(encoded) == 0 {
 			lastRow = nil
 		}
