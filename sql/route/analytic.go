@@ -28,6 +28,7 @@ func (d *Stores) engineSource(ctx context.Context, v *version.Version, rel *cata
 	switch {
 	case rel.Kind == catalog.Table, rel.OnlyAdds():
 		r, err := d.findColumns(ctx, v, rel)
+		// A nil r without an error means that the relation has no stored rows, so src stays empty.
 		if r == nil {
 			return src, err
 		}
@@ -83,6 +84,7 @@ func (d *Stores) describeColumns(src *duck.Source, r *columnar.Relation, bounds 
 			src.Tails = append(src.Tails, duck.Tail{Path: path, Bytes: size, Rows: t.Rows, Deleted: deletedRows(t.Deleted)})
 		}
 	}
+	// The result of r.Open is an Arrow record with the newest rows, which are only in memory.
 	open, err := r.Open()
 	if err != nil {
 		return nil, err

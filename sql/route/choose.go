@@ -78,6 +78,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		return choice{reason: "SET miracledb.route = row"}, nil
 	case r.readsFewRows && len(r.relations) > 0 && forced != "analytic":
 		return choice{reason: "keys and indexes lead to few rows"}, nil
+	// DuckDB needs a version (a snapshot of all stores), and none exists yet. The row executor can read tables without one.
 	case !r.readsViews && !r.readsColumnStore && forced != "analytic" && s.o.Versions.Empty():
 		return choice{reason: "the column store is still recovering"}, nil
 	case r.rowOnly:
@@ -105,6 +106,7 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 	if indexesAreCheaper && forced != "analytic" {
 		return choice{reason: "keys and indexes lead to few rows"}, nil
 	}
+	// A plan that merely lists the rows of one relation stays with the row executor in the two cases below. Any other plan is translated.
 	switch rel := findPlainScan(r.optimized); {
 	case rel == nil || forced == "analytic":
 	case r.singleRequest && rel.Kind == catalog.MaterializedView:
@@ -130,9 +132,11 @@ func (s *Frame) choose(r *Route, args []row.Value) (choice, error) {
 		return s.choosePartialDelegation(r, args, unsupported.Reason), nil
 	case err != nil:
 		return choice{}, err
+	// FailsLate says that DuckDB may fail partway through the result, so all rows would have to be buffered. The row executor can stream them.
 	case t.FailsLate && projectsScan(d.plan) && forced != "analytic":
 		return s.choosePartialDelegation(r, args, "an output column may have values that the analytical engine cannot compute"), nil
 	}
+	// The whole plan becomes one leaf that runs in DuckDB. The row executor runs r.optimized instead if DuckDB declines at run time.
 	d.plan = d.newLeaf(d.plan, t, r.optimized)
 	return choice{analytic: true, reason: fmt.Sprintf("about %d rows to look at", total), delegation: d}, nil
 }

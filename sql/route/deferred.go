@@ -38,6 +38,7 @@ func PrepareDeferred(with []*plan.Binding, exprs []expr.Expr) (_ *Deferred, err 
 		return nil, err
 	}
 	d := &Deferred{route: r.withProgram(program)}
+	// The subqueries may run many times, between the statement's writes, so they always need a snapshot.
 	d.route.needsSnapshot, d.route.singleRequest = true, false
 	d.route.program, d.Evaluators, err = d.route.program.Deferred()
 	return d, err
@@ -67,6 +68,8 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 			return nil, nil, errors.Join(err, rows.Close())
 		}
 	}
+	// Until the caller calls end, the frame's queries take their snapshot from s.enclosing, and the results of the data-modifying WITH
+	// queries from s.cteRows. The previous values of both fields are then restored.
 	around, given := s.enclosing, s.cteRows
 	s.enclosing = cmp.Or(around, rows.src)
 	ectx, s.cteRows = exec.ContextOf(rows.rows)

@@ -25,6 +25,7 @@ var ErrRedefined = errors.New("the plan is out of date")
 func (d *Stores) CheckDefinitions(relations ...*catalog.Relation) error {
 	now := d.o.Catalog.Current()
 	for _, rel := range relations {
+		// The second test finds a relation that was dropped and then removed from the catalog for good, so that it has no version any more.
 		if rel.Version < now.Version(rel.ID) || now.IsPruned(rel) {
 			e := errs.New(errs.Conflict, "%w", ErrRedefined)
 			e.State, e.Message = codes.SerializationFailure, `relation "`+rel.Name+`" was changed concurrently`
@@ -37,6 +38,7 @@ func (d *Stores) CheckDefinitions(relations ...*catalog.Relation) error {
 // awaitDefinitions waits until the tables' heap has the rows that were committed with the relations' definitions.
 func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Relation) error {
 	for _, rel := range relations {
+		// RowsSince is the Position that the heap must have reached for this definition. d.applied caches a Position that it has reached.
 		if known := d.applied.Load(); known != nil && !known.Less(rel.RowsSince) {
 			continue
 		}
@@ -54,11 +56,13 @@ func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Rela
 // defined itself are not checked.
 func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
+		// A relation is skipped if the snapshot has the same definition, or if its definition is not the committed one.
 		if v.Catalog.Version(rel.ID) == rel.Version || d.o.Catalog.Current().Version(rel.ID) != rel.Version {
 			continue
 		}
 		old, named := v.Catalog.In(cmp.Or(rel.Database, catalog.DatabaseID)).Lookup(rel.Schema, rel.Name)
 		nameChangedMeaning := named && (old.ID != rel.ID || columnsMoved(old, rel))
+		// An ALTER TABLE that rewrites the rows replaces the table by one with a new id, which an earlier snapshot does not know.
 		rewrittenSince := rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0
 		if nameChangedMeaning || rewrittenSince {
 			return errs.SQL(codes.SerializationFailure, "relation %q was replaced or altered after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")

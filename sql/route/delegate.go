@@ -38,6 +38,7 @@ type delegation struct {
 func (s *Frame) newDelegation(r *Route, n plan.Node, args []row.Value) *delegation {
 	ectx := s.statement.Expression(args, nil)
 	return &delegation{frame: s, route: r, plan: duck.FoldTimes(n, ectx),
+		// Partly tells the translator that the result may be read only in part, as that of a cursor is.
 		context: duck.Context{Params: args, Now: ectx.Now, StatementTime: ectx.StatementTime, Location: ectx.Location, Dates: ectx.Dates, Partly: r.needsSnapshot}}
 }
 
@@ -68,6 +69,7 @@ func (s *Frame) mayDelegateParts(r *Route) bool {
 // isLargeScan reports whether an access path of the row executor may read much of a large relation that DuckDB could scan instead.
 func (s *Reader) isLargeScan(path *physical.Path) bool {
 	rel := path.Of.Relation
+	// A path through an index also counts if it costs several times as much as starting DuckDB.
 	readsMuch := path.Whole() || path.Cost > indexedAllowance*engineStartCost
 	return readsMuch && s.inVersion(rel) && s.Estimate(rel) >= minEngineRows
 }
@@ -87,6 +89,8 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 // DuckDB at run time, depending on the values in their rows. If infallibleOnly is set, those stay with the row executor.
 func (d *delegation) delegateParts(n plan.Node, infallibleOnly bool) plan.Node {
 	cutter := duck.Cutter{Context: d.context}
+	// The cutter asks Worth whether a scan justifies DuckDB, and offers each translated sub-plan to Delegate. A nil result of Delegate
+	// refuses the offer.
 	cutter.Worth = func(scan *plan.Scan) bool {
 		return slices.ContainsFunc(d.route.paths, func(path *physical.Path) bool { return path.Of == scan && d.frame.isLargeScan(path) })
 	}
@@ -140,6 +144,7 @@ func (d *delegation) newLeaf(part plan.Node, t *duck.Translated, byRows plan.Nod
 // snapshot, because only later snapshots include a new mirror.
 func (d *delegation) requestMirrors(ctx context.Context) error {
 	for _, rel := range d.relations {
+		// An append-only view is always in the column store, and a small view can be copied into memory.
 		if rel.Kind != catalog.MaterializedView || rel.AppendOnly || d.frame.Estimate(rel) < minEngineRows {
 			continue
 		}
@@ -177,6 +182,7 @@ func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value)
 func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows, err error) {
 	sources := make([]*duck.Source, len(t.Relations))
 	for i, rel := range t.Relations {
+		// DuckDB bypasses the row executor's source, so the read is recorded here for a SERIALIZABLE transaction.
 		d.rows.src.trackRead(ctx, rel)
 		if err := d.frame.mayScan(rel); err != nil {
 			return nil, err

@@ -82,6 +82,7 @@ func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (
 	}
 	e.reads, e.views = s.describeReads(r, c), s.describeCircuits(r)
 	if c.distributed {
+		// The plan is split only to show its parts. It does not run, so an empty source is enough.
 		g := s.split(r, args, &source{frame: s})
 		c.delegation = g.delegation
 		for i, part := range g.shardParts {
@@ -93,6 +94,7 @@ func (s *Frame) Explain(st plan.Statement, args []row.Value, o ExplainOptions) (
 			e.parts = append(append(e.parts, "In the analytical engine:"), indent(lines(plan.Format(part, nil)))...)
 		}
 	}
+	// This call registers the plan as e.runs[nil], from which the output is built. The compiled program is not needed.
 	_, err = e.prepareProfiled(s.session.Context(), nil, r, c, args, &Rows{})
 	return e, err
 }

@@ -131,6 +131,7 @@ func (s *step) foldIntoInput() *step {
 	default:
 		return s
 	}
+	// The last input supplies the rows of s. Any inputs before it are subplans, such as the queries of a WITH.
 	last := len(s.inputs) - 1
 	in := *s.inputs[last].foldIntoInput()
 	merged := *in.Step
@@ -141,6 +142,8 @@ func (s *step) foldIntoInput() *step {
 	in.Step = &merged
 	in.inputs = slices.Concat(s.inputs[:last], in.inputs)
 	in.fallback = cmp.Or(s.fallback, in.fallback)
+	// The merged step takes all counts of s if the input has none to show, because another executor has run it or because row security
+	// hides them. Otherwise it takes only the times of s, provided that both steps have run equally often.
 	if s.switchesExecutor {
 		in.switchesExecutor, in.hasCounts, in.out = true, s.hasCounts, s.out
 	} else if in.seesHiddenRows {
@@ -176,6 +179,8 @@ func (e *Explanation) node(s *step, relationship string) jsonObject {
 	}
 	o = slices.Concat(o, s.properties(), s.counters())
 	var plans []jsonObject
+	// The relationships are PostgreSQL's. Subplan is the name of an input that is a subquery or a WITH query, and is empty for other inputs.
+	// The first ordinary input is the outer one, and any later one is inner.
 	next := "Outer"
 	for _, in := range s.inputs {
 		switch {
@@ -227,6 +232,7 @@ func (s *step) identity() jsonObject {
 		return append(jsonObject{{"Node Type", name}}, more...)
 	}
 	switch n := s.Node.(type) {
+	// A step without an operator stands for a statement (s.Modify): the explained write, or a statement in a WITH clause.
 	case nil:
 		if _, reads := s.Modify.(*plan.Select); reads {
 			return typed("Materialize")

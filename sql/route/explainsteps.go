@@ -135,6 +135,7 @@ func otherMethod(run *explainedRun, n plan.Node, d plan.Display) *plan.Step {
 // is shown in place of delegated leaves (s.Replaces), their executor and counts apply to it.
 func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, executor string) *step {
 	out := &step{Step: s, executor: executor, hasCounts: e.options.Analyze && executor == rowExecutor}
+	// The step is a data-modifying WITH statement. Its query was profiled separately, and becomes its only input.
 	if s.Modify != nil {
 		out.hasCounts = false
 		if e.runs[s.Modify] != nil {
@@ -142,6 +143,7 @@ func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, 
 		}
 		return out
 	}
+	// A step may combine an operator with the filter above it. The rows that leave the step are then those of the filter.
 	top := s.Node
 	if s.Filter != nil {
 		top = s.Filter
@@ -152,6 +154,7 @@ func (e *Explanation) annotate(run *explainedRun, s *plan.Step, d plan.Display, 
 		out.index = d.Indexes[scan]
 	}
 	for _, n := range s.Replaces {
+		// A leaf names no executor if it only supplies the transaction's own rows. The step then keeps the executor of its parent.
 		switch c, other := run.profile.Actual(n), n.(*exec.Delegated).Executor; {
 		case c.Declined != nil:
 			out.fallback = reasonOf(c.Declined)

@@ -65,6 +65,7 @@ func (s *Frame) Within(ctx context.Context, held Version) (release func(), err e
 	if s.outerVersion = cmp.Or(held, s.fixedVersion); s.outerVersion != nil {
 		return func() {}, nil
 	}
+	// A route with nested queries may read any relation, so acquireVersion always returns a version for it.
 	if s.outerVersion, err = s.acquireVersion(ctx, &Route{hasNestedQueries: true}); err != nil {
 		return nil, err
 	}
@@ -93,6 +94,7 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil {
 		return nil, err
 	}
+	// The stored rows of a view over sharded streams may lag. Its scan may be replaced by a query of the shards' partial results (stages.go).
 	r, err := s.withViewsMergedAtRead(ctx, r)
 	if err == nil {
 		r, err = s.Plan(ctx, r, args)
@@ -126,11 +128,15 @@ const (
 // runChoice starts a query with the executors that c selects. The row executor always drives it, and takes the rows of delegated sub-plans
 // from DuckDB or the shards. If check is set, runChoice fails with ErrRedefined when a relation was altered after the query was planned.
 func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value, check bool) (_ *Rows, err error) {
+	// c.delegation is nil unless DuckDB runs some of the plan. The columnar copies of views that DuckDB reads (mirrors) are requested before
+	// the snapshot is taken, because only later snapshots include them.
 	if c.delegation != nil {
 		if err := c.delegation.requestMirrors(ctx); err != nil {
 			return nil, err
 		}
 	}
+	// singleRead lets a query skip the snapshot of the tables if it makes one lookup or scan, which either finds few rows or locks them.
+	// src.version stays nil if the query can read the newest rows of tables instead of a snapshot of all stores.
 	src := &source{frame: s, route: r, args: args, singleRead: r.singleRequest && (r.readsFewRows || r.locksRows)}
 	program := r.program
 	if src.version, err = s.acquireVersion(ctx, r); err != nil {
@@ -146,18 +152,23 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 			return nil, errors.Join(err, src.close())
 		}
 	}
+	// A version fixes the rows that are read, so the definitions can be checked now. A query that reads the tables' heap without a version is
+	// checked later (takeSnapshot).
 	if check && src.version != nil {
 		if err := s.CheckDefinitions(r.relations...); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
 	}
 	rows := &Rows{src: src, engine: routeName(c)}
+	// A plan with sub-plans for DuckDB or the shards is compiled for this run alone, and is used instead of r.program.
 	if c.delegation != nil {
 		c.delegation.rows = rows
 		if program, err = c.delegation.prepare(ctx, src, args); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
 	}
+	// Under EXPLAIN ANALYZE, the plan is compiled again with counters. Only Open sets check, so the flag also keeps the auxiliary queries of
+	// OpenByRow and OpenDeferred out of the output.
 	if s.analysis != nil && check {
 		if program, err = s.analysis.prepareProfiled(ctx, s.cteStatement, r, c, args, rows); err != nil {
 			return nil, errors.Join(err, src.close())
@@ -166,12 +177,16 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 	if src.version != nil {
 		rows.at = src.version.Value.At
 	}
+	// src.own is the transaction's uncommitted changes as of now, which are overlaid on the committed rows. A nested query borrows them, and
+	// the snapshot of the tables, from the statement around it. A query of the past (AsOf) sees no uncommitted changes.
 	switch around := s.sharedSource(r); {
 	case around != nil:
 		src.heapSnapshot, src.own, src.borrowsState = around.heapSnapshot, around.own, true
 	case s.session.Tx() != nil && s.session.Modes().AsOf == "":
 		src.own = s.session.Tx().Freeze()
 	}
+	// If src has no snapshot yet, catchUp waits until the tables have the acknowledged commits, and takeSnapshot then takes one. A single read
+	// normally skips both steps.
 	if err := src.catchUp(ctx, r); err != nil {
 		return nil, errors.Join(err, src.close())
 	}
@@ -195,6 +210,7 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 // start runs a compiled plan over the source of rows.
 func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, args []row.Value, rows *Rows) (err error) {
 	src := rows.src
+	// The executor calls modify for each data-modifying WITH query. given has the RETURNING rows of those that have already run.
 	modify := func(ctx context.Context, st plan.Statement, given exec.Given) ([]row.Row, error) {
 		inner := *s
 		inner.enclosing, inner.cteRows, inner.cteStatement = cmp.Or(s.enclosing, src), given, st
@@ -260,6 +276,7 @@ func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error)
 		return s.txVersion.Retain(), nil
 	}
 	distributed := s.isDistributed(r)
+	// The enclosing statement has already made the shards keep their snapshots at one Position (its cut), so this query reads there too.
 	if distributed && s.enclosing != nil && s.enclosing.cut != nil {
 		return s.enclosing.version.Retain(), nil
 	}
@@ -279,6 +296,7 @@ func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error)
 // Get reads one row by its primary key, as the transaction sees it.
 func (s *Frame) Get(ctx context.Context, rel *catalog.Relation, key []row.Value) (r row.Row, found bool, err error) {
 	src := &source{frame: s, singleRead: true}
+	// The empty route gets a version only if the frame or the session requires one, as under REPEATABLE READ.
 	if src.version, err = s.acquireVersion(ctx, &Route{}); err != nil {
 		return nil, false, err
 	}

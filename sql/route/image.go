@@ -136,6 +136,7 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 			values, err = rows.DecodeBorrowed(rel, encoded, values)
 		}
 		for ; times > 0 && err == nil; times-- {
+			// The size of a row in Arrow is estimated as its encoded bytes plus 8 bytes for each value.
 			m.size += limit.Bytes(len(encoded) + 8*len(values))
 			if m.size > room {
 				return errors.Join(asDeclined(errLargeImage), it.Close())
@@ -147,6 +148,7 @@ func (m *image) read(ctx context.Context, r heap.Reader, rel *catalog.Relation, 
 			}
 		}
 	}
+	// DuckDB caches only an image that has a key. An image with a full record is always large enough for one.
 	if len(m.Records) > 0 || b.Len() >= minCachedRows {
 		m.CacheKey = "image" + strconv.FormatUint(imageSerial.Add(1), 10)
 	}

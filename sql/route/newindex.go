@@ -66,6 +66,7 @@ func (s *Reader) changedBetween(rel *catalog.Relation, a, b delta.Position) bool
 	if b.Less(a) {
 		a, b = b, a
 	}
+	// The callback fails at the first changed row. Any other error also counts as a change.
 	return s.o.Tables.Changes(rel.ID, a, b, func(heap.Difference) error { return errChanged }) != nil
 }
 

@@ -52,6 +52,7 @@ func (s *source) scanWithoutIndex(ctx context.Context, h *exec.HeapSource, q *ex
 	} else {
 		all, err = s.scanWithOwnRows(ctx, h, whole)
 	}
+	// An inverted (gin) index has no order or range of keys to imitate, so all rows are returned.
 	if err != nil || q.Index.Inverted {
 		return all, err
 	}

@@ -69,6 +69,7 @@ func (s *Reader) momentSince(ctx context.Context, name, text string, start time.
 			WithHint("Write it like '2026-11-22 10:00' or '1/42'.")
 	}
 	at := time.UnixMicro(v.Int())
+	// A time that is at most one second ahead of the server's clock is still accepted.
 	if at.After(s.o.Clock.Now().Add(time.Second)) {
 		return log.Position{}, errs.SQL(codes.InvalidParameterValue, "%s: %s is in the future", name, text)
 	}
@@ -165,7 +166,9 @@ func (s *Reader) endOfTick(v *version.Version, r *Route, asked log.Position) (lo
 	if at != asked && s.isSkippedCommit(v, asked) {
 		return at, catchingUp()
 	}
-	// A replay or a follower catches up in long ticks, so the nearest state may be much older than the requested one.
+	// A replay or a follower catches up in long ticks, so the nearest state may be much older than the requested one. The gap is measured from
+	// the first append that the nearest state lacks. The check is skipped if this node is a member of a cluster (v.Replicated) whose log is
+	// not an external Kafka cluster.
 	if at != asked && (s.o.Log.Shared() != nil || !v.Replicated) {
 		first, _ := log.TimeAfter(s.o.Log, at)
 		last, _ := log.TimeAfter(s.o.Log, asked) // The requested state lasted until the next append.
@@ -229,6 +232,7 @@ func (s *Reader) explainMissingHistory(at log.Position, cause error) error {
 	if !errs.Is(cause, errs.NotFound) {
 		return cause
 	}
+	// The readable past begins where both tables and views still have undo records, and not before at, whose read has just failed.
 	floor := s.o.Tables.UndoFloor()
 	if f := s.o.Views.UndoFloor(); floor.Less(f) {
 		floor = f
@@ -258,6 +262,7 @@ func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at l
 		return errs.SQL(errs.SnapshotTooOld, "the past of %q begins at position %v on this server", rel.Name, gap).
 			WithDetail("The Kafka cluster had compacted earlier records before the server read them.")
 	}
+	// rel.Since is the Position of the present definition. If that is no later than at, the relation has not been redefined since.
 	if rel.Kind == catalog.System || rel.Temporary() || !at.Less(rel.Since) {
 		return nil
 	}
@@ -267,6 +272,8 @@ func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at l
 	}
 	made, _ := s.o.Log.TimeOf(rel.Since)
 	when := made.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00")
+	// Version 1 creates a relation, so first == 1 means that it was created after at. rel.Replaces is set if an ALTER TABLE has created it as
+	// the rewritten copy of an older table. Reshaped is the Position of the last change of its name, key or columns.
 	switch {
 	case first == 1 && rel.Replaces != 0:
 		return errs.SQL(errs.SnapshotTooOld, "the rows of %q were rewritten at %s: its history begins there", rel.Name, when)
@@ -328,6 +335,7 @@ func (s *source) pastRecords(ctx context.Context, rel *catalog.Relation) (exec.I
 // pastStream reads the stored rows of a stream, without those that were appended after the Position that is read.
 func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *columnar.Relation) (exec.Iterator, error) {
 	rel, at := q.Relation, s.version.Value.At
+	// stored.Derived is set only for an append-only view. Restarted is the last Position at which all its rows were replaced.
 	if stored.Derived != nil && at.Less(stored.Derived.Restarted) {
 		return nil, errs.SQL(errs.SnapshotTooOld, "the rows of %q were computed again at position %v: its history begins there", rel.Name, stored.Derived.Restarted)
 	}
@@ -336,6 +344,7 @@ func (s *source) pastStream(ctx context.Context, q *exec.ScanRequest, stored *co
 		it.through = &through
 		return it
 	}
+	// All rows that were appended after the Position unplaced are stored with their own Positions, by which the scan can filter them.
 	unplaced := stored.History.Unplaced
 	if !at.Less(unplaced) {
 		return open(at, q.Columns), nil

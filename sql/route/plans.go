@@ -34,10 +34,12 @@ func (s *Frame) Plan(ctx context.Context, r *Route, args []row.Value) (_ *Route,
 	}
 	env := &plannerEnvironment{frame: s, ctx: ctx, route: r, args: args}
 	for _, planned := range kept {
+		// The check of a cached plan waits for current table sizes, unless the plan reads few rows whatever those sizes are.
 		if !planned.readsFewRows {
 			env.catchUp()
 		}
 		if planned.program.Plan().Holds(env) {
+			// Route.Pinned shares the cache with its original, so the cached route may differ from r in needsSnapshot.
 			return planned.withSnapshotNeedOf(r), nil
 		}
 	}

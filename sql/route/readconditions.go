@@ -55,6 +55,7 @@ func (c *readConditions) addPlan(ctx context.Context, root plan.Node) {
 		case *plan.Filter:
 			above[n.Input] = n.Cond
 		case *plan.Scan:
+			// Leaving out a term only widens the recorded read, so the terms that cannot be checked at the commit are dropped.
 			c.addScan(ctx, n.Relation, slices.DeleteFunc(terms, func(e expr.Expr) bool { return !checkableAtCommit(e) || readsSystemColumn(n.Relation, e) }))
 		}
 	})
@@ -99,6 +100,8 @@ func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, ter
 		return nil
 	}
 	query, err := c.viewQuery(view, c.catalog)
+	// The query cannot stand for the view if its result depends on the time zone, or if a term reads a stored column of the view beyond those
+	// that the query returns.
 	if err != nil || plan.ReadsZone(query) || plan.ReadsFrom(len(query.Columns()), terms) {
 		return nil
 	}
@@ -114,6 +117,8 @@ func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, ter
 // dependsOnArrival reports whether the rows of views over a relation may depend on the order in which events arrive. No filter can then
 // narrow the read, because even an event that fails the filter may move a watermark.
 func dependsOnArrival(rel *catalog.Relation) bool {
+	// Final marks a view that emits a window's rows when the window closes. Temporal marks a view that joins events with a table as it was
+	// when they arrived, or that reads late rows.
 	_, hasWatermark := plan.Watermark(rel)
 	return hasWatermark || rel.Final || rel.Temporal
 }

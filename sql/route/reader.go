@@ -163,6 +163,7 @@ func (d *Stores) awaitVersion(ctx context.Context, at log.Position, relations ..
 // only when it gets there. The wait is needed when a transaction, or the caller of a function, has acquired h without knowing which views
 // would be read.
 func (d *Stores) awaitViewsIn(ctx context.Context, h Version, relations []*catalog.Relation) error {
+	// A version of the past reads from the snapshots of a later version, Of, so the views must be in that one.
 	if h.Value.Of != nil {
 		h = h.Value.Of
 	}

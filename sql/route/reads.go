@@ -32,6 +32,7 @@ func (s *source) trackRead(ctx context.Context, rel *catalog.Relation) {
 		return
 	}
 	s.tracked = append(s.tracked, rel.ID)
+	// Without a route there are no filters, so the empty conditions make every row count as read.
 	conditions := &readConditions{}
 	if s.route != nil {
 		conditions = s.frame.readConditions(ctx, s.route)
@@ -57,6 +58,7 @@ func (s *source) trackKeyRead(ctx context.Context, rel *catalog.Relation, key []
 // scanTracked starts a scan, and records what the scan reads in the SERIALIZABLE transaction tx: one key, a range of keys, or the rows that
 // meet the query's filters.
 func (s *source) scanTracked(ctx context.Context, tx *txn.Tx, q *exec.ScanRequest) (exec.Iterator, error) {
+	// An ordered scan that may stop after a few rows (q.Few), as under LIMIT, reads only the beginning of its range.
 	mayStop := q.Few && q.Ordered
 	usesInvertedIndex := q.Index != nil && q.Index.Inverted
 	switch {

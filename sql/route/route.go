@@ -116,6 +116,8 @@ func (r *Route) withProgram(program *exec.Prepared) *Route {
 			return false
 		}
 		isKeyed := rel.Events != nil
+		// A path through an index names the stream's definition as a table (Relation.AsTable). So a path that names rel itself scans the column
+		// store.
 		return !isKeyed || slices.ContainsFunc(c.paths, func(p *physical.Path) bool { return p.Of.Relation == rel })
 	})
 	c.readsFewRows = program.Plan().Cost < engineStartCost && !slices.ContainsFunc(c.paths, (*physical.Path).Whole)

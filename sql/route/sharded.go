@@ -53,6 +53,8 @@ func (s *Frame) mayScan(rel *catalog.Relation) error {
 	return s.RefusePartial(rel, "a row lock, or a subquery in RETURNING, ON CONFLICT or an action of MERGE,")
 }
 
+// isCreatedInTx reports whether the open transaction has created a relation. Its definition is then uncommitted (Since is zero), it is not
+// the rewritten copy of an older table, and the committed catalog has no version of it.
 func (s *Reader) isCreatedInTx(rel *catalog.Relation) bool {
 	return rel.Since.IsZero() && rel.Replaces == 0 && s.o.Catalog.Current().Version(rel.ID) == 0
 }
@@ -123,6 +125,8 @@ func (s *Reader) holdEverywhere(v Version) {
 // has a snapshot, so that all shards can read the same state.
 func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
 	need := views.Need{Views: version.IDs(relations...), Shared: true}
+	// least includes what the session has written or read. wanted is the Position that the statement would normally wait for, which may be
+	// the end of the log.
 	least, wanted := s.minReadPosition(true), s.minReadPosition(withViews)
 	// A follower waits only briefly for a snapshot that reaches the end of the log. It then accepts an older one that has everything this
 	// session has written or read.
@@ -215,6 +219,7 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
 		g.shardParts = append(g.shardParts, part)
 		number := len(g.shardParts)
 		return &exec.Delegated{Node: part.Plan, Executor: "shards", Repeated: part.Repeated, Start: func(ctx context.Context) (exec.Rows, error) {
+			// A part may read the small results of other sub-plans. Filled runs those on this node, and puts their rows into the part.
 			filled, err := part.Filled(func(n plan.Node) ([]row.Row, error) { return s.fetch(ctx, n, args, src) })
 			if err != nil {
 				return nil, err
@@ -223,6 +228,7 @@ func (s *Frame) split(r *Route, args []row.Value, src *source) *distributedRun {
 		}}
 	}
 	g.plan = splitter.Split(s.withOwnRows(r.optimized, src))
+	// DuckDB may run some of the plan that remains on the coordinator, unless a setting or the query requires the row executor.
 	if g.task.Route != "row" && !r.hasRowSecurity && len(s.cteRows) == 0 && s.mayDelegateParts(r) {
 		g.plan = g.delegateParts(g.plan, false)
 	}
@@ -270,6 +276,7 @@ func (s *Frame) distribute(ctx context.Context, r *Route, args []row.Value, src 
 		for i := 0; i < len(g.shardParts) && err == nil; i++ {
 			err = src.cut.Await(ctx, g.shardParts[i])
 		}
+		// A dist.Passed error says that a shard no longer has the snapshot at this Position.
 		passed, _ := errors.AsType[*dist.Passed](err)
 		versionIsFixed := s.outerVersion != nil || s.txVersion != nil || s.enclosing != nil
 		if passed == nil || attempt == dist.Retries || versionIsFixed {

@@ -237,6 +237,8 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 		rows, err := s.frame.session.Computed(ctx, rel)
 		return &rowsIterator{rows: rows}, err
 	case catalog.Raw:
+		// A topic without a schema has no copy in a snapshot. If the statement must see an earlier or a fixed state, the log is therefore read
+		// only up to that state's Position.
 		readsTxSnapshot := s.frame.txVersion != nil && s.version != nil
 		if s.readsPast() || s.frame.fixedVersion != nil || readsTxSnapshot {
 			return s.pastRecords(ctx, rel)
@@ -254,13 +256,14 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	if rel.OnlyAdds() && q.Index == nil {
 		return s.scanStream(ctx, q)
 	}
+	// This scan reads the newest rows of the table, so the acknowledged commits must be applied first.
 	if s.readsLiveHeap() || q.Lock != plan.NoLock {
 		if err := s.frame.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
 			return nil, err
 		}
 	}
 	// Clearing singleRead makes the scan take a snapshot. An index scan needs one, since its entries could be removed before their rows are
-	// read.
+	// read. So does a scan whose check for concurrent DDL is still due, because that check must follow the moment at which the rows are fixed.
 	s.singleRead = s.singleRead && q.Index == nil && !s.needsDefinitionCheck
 	h, err := s.heapSource(rel, q.Lock)
 	if err == nil && q.Index != nil {
@@ -277,6 +280,8 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	if truncated {
 		h.Reader = truncatedReader{h.Reader}
 	}
+	// An index that the open transaction has created is built on demand from the committed rows (newindex.go). Any other missing index is
+	// imitated by a full scan.
 	if lacksIndex {
 		canBuildIndex := hasUncommittedDefinition(rel) && !truncated && !rel.AppendOnly && !s.readsPast() && q.Lock == plan.NoLock
 		if !canBuildIndex {

@@ -36,11 +36,13 @@ func (s *Frame) readsExchanged(r *Route) bool {
 // statement would otherwise have to wait until the shards' next partial results are committed.
 func (s *Reader) neededInput() log.Position {
 	needed := s.minReadPosition(true)
+	// If the log never grows (Frozen), the view should reflect all of it.
 	if s.o.Frozen {
 		return s.o.Log.End()
 	} else if needed == s.lastExchangedRead.seen && !s.session.Modes().Latest {
 		needed = s.lastExchangedRead.needed
 	}
+	// The view must also reflect the current catalog, and all input up to dist.Overdue, so that a missing shard cannot go unnoticed.
 	return slices.MaxFunc([]log.Position{needed, s.o.Catalog.Current().Position(), dist.Overdue(s.o.Log, s.o.Clock.Now())}, log.Position.Compare)
 }
 
@@ -63,6 +65,7 @@ func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, er
 		return r, nil
 	}
 	snap := s.o.Catalog.Current()
+	// A statement with a data-modifying WITH, or a query of the past, keeps its scans of the views and is left to acquireAfterExchange.
 	if plan.Modifies(r.node) || len(s.cteRows) > 0 || s.session.Modes().AsOf != "" {
 		return r, nil
 	}
@@ -81,6 +84,8 @@ func (s *Frame) withViewsMergedAtRead(ctx context.Context, r *Route) (*Route, er
 		if !ok {
 			return n
 		}
+		// A log that never grows (Frozen) has no further exchange to wait for. A view with two stages is cheap to merge unless its partial results
+		// have a row for each event (Gathers).
 		mustMerge := exact || s.o.Frozen
 		isCheapToMerge := scan.Relation.Staged() && !scan.Relation.Stage.Gathers
 		if !mustMerge && !isCheapToMerge {
@@ -124,16 +129,22 @@ func mayObserveLag(snap *catalog.Snapshot, relations []*catalog.Relation) bool {
 func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) (query plan.Node) {
 	var err error
 	switch {
+	// These views are read as stored: the internal first stage of another view, a view whose watermarks the log's writer announces, one that
+	// skips failing rows, one that the transaction has redefined, and one that does not depend on an exchange.
 	case view.PartOf != 0, view.SharedTime, view.SkipsFaults(), s.isRedefinedInTx(view), snap.ExchangedSources(view) == nil:
 		return nil
+	// The view merges the shards' partial results itself.
 	case view.Staged():
 		query, err = s.o.MergedQuery(view, snap)
+	// Each shard stores some of the view's rows (Spread), and the query would have to scan a whole sharded relation.
 	case view.Spread != nil && readsShardedEvents(snap, view):
 		return nil
+	// The rows of these views depend on when events have arrived, on an earlier query of the view, or on expiry.
 	case view.Final, view.Temporal, view.KeepsRows, view.Expires(), snap.FindExpiringInput(view) != nil:
 		return nil
 	default:
 		if query, err = s.o.ViewQuery(view, snap); err == nil {
+			// The scan that the query replaces also has the hidden columns in which the view stores partial states.
 			query = optimize.WithPartials(query)
 		}
 	}
@@ -141,6 +152,7 @@ func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) 
 	if err != nil {
 		return nil
 	}
+	// The query would run in the session's time zone, and so could give other rows than the view, which has its own.
 	if plan.ReadsZone(query) && bind.ZoneOfView(s.session.Modes().Location) != view.TimeZone {
 		return nil
 	}

@@ -162,6 +162,8 @@ func (c *columnIterator) scan(ctx context.Context) error {
 	// An estimate of the scan's memory is charged before anything is decoded, so that concurrent scans find the pool in use and take the
 	// path through a file.
 	c.memory.SetWork(min(limit.Bytes(decodedFactor*largest), pool.Limit()/16))
+	// Read passes on only the wanted columns, but it cannot stop at a Position, and may return the rows out of their order of arrival
+	// (InOrder). In those cases the rows are visited one by one, in records that have all columns.
 	if c.stored.InOrder() && c.through == nil {
 		return c.stored.Read(ctx, c.columns, func(rec arrow.Record) error {
 			err := c.chargeMemory(rec)
@@ -235,6 +237,7 @@ func (c *columnIterator) scanThroughFile(ctx context.Context) error {
 				return err
 			}
 			for rest := data; len(rest) > 0; read++ {
+				// Each row is preceded by its length in 4 bytes. The variable read counts the rows so far, which the next fill skips.
 				end := 4 + binary.LittleEndian.Uint32(rest)
 				r, _, err := row.DecodeRow(rest[4:end], make(row.Row, len(c.types)), nil)
 				if err == nil {
@@ -299,6 +302,7 @@ func (c *columnIterator) rowAt(rec arrow.Record, i int, narrow bool) row.Row {
 }
 
 func (c *columnIterator) add(stored row.Row) error {
+	// Widen appends the values of the columns that were added to the relation after the snapshot.
 	r, err := rows.Widen(c.rel, stored)
 	if err != nil {
 		return err

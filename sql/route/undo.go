@@ -28,6 +28,7 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 		return err
 	}
 	err := s.checkExistedAt(ctx, rel, at)
+	// The message of checkExistedAt quotes miracledb.as_of, which is not the source of this Position, so it is replaced.
 	if e, ok := err.(*errs.Error); ok {
 		if e.State == codes.UndefinedTable {
 			e.Message = "relation \"" + rel.Name + "\" did not exist then"
@@ -73,6 +74,7 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 	for _, b := range e.Batches {
 		allTopicsExist = note(b.Partition.Topic) && allTopicsExist
 	}
+	// e.Commits lists the Kafka transactions that the append commits, whose records take effect with it.
 	for _, c := range e.Commits {
 		allTopicsExist = note(c.Partition.Topic) && allTopicsExist
 	}
