@@ -122,6 +122,7 @@ func isTable(r *catalog.Relation) bool { return r.Kind == catalog.Table }
 // table at once (outside a Kafka transaction), or if an invalid record must fail the append.
 func (in *admission) decode(p *relationBatch) error {
 	r, b := p.rel, &in.request.Batches[p.index]
+	// kind classifies the error of an invalid record, and refuses says whether such a record fails the append.
 	kind, refuses := errs.Constraint, r.Options["on_fault"] == "refuse"
 	if r.Events != nil {
 		// A client of a keyed stream retries after a conflict, so the error of an invalid record must not look like a conflict.
@@ -138,6 +139,7 @@ func (in *admission) decode(p *relationBatch) error {
 	codec, err := in.codec(r)
 	if err == nil {
 		decode := codec.DecodeWithin
+		// Without unique or foreign key constraints, only the encoded form of the rows is needed, which takes much less memory.
 		if r.Kind == catalog.Table && !r.Constrained() {
 			decode = codec.DecodeEncoded
 		}
@@ -191,6 +193,7 @@ func (in *admission) order(a log.Append) (*log.Ticket, error) {
 		a.Attachment = in.batches[0].rows
 	}
 	t, err := in.submit(a)
+	// A duplicate is the retry of a batch that the log already has, so it changes no row.
 	if err != nil || t.Duplicate {
 		return t, err
 	}
@@ -245,6 +248,8 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 	// Later commits must wait until this batch is applied, because the applier alone knows the exact effects of the batch.
 	defer s.setBarrier(t.Position)
 	s.mu.producedAt = t.Position
+	// If no constraint, snapshot or lock is affected, the batch is stored as a whole. Its rows are entered by key only when a transaction
+	// asks for one (unindexed.go).
 	if s.canDeferIndexing(r, changes) {
 		if keeps {
 			s.mu.unindexed[r.ID] = append(s.mu.unindexed[r.ID], unindexedRows{changes, t})
@@ -270,6 +275,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 				s.abortConflicting(r, c, t, note)
 			}
 		}
+		// A nil c.Row is a delete. Deleting a referenced row, or changing a referenced value, may trigger the action of a foreign key.
 		deletesParent := isReferenced && c.Row == nil
 		cascades = cascades || deletesParent || isIndexReferenced
 		if c.Generated {
@@ -278,6 +284,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 		}
 		res := Resource{r.ID, string(c.Key)}
 		for _, h := range s.mu.locks.holders(res) {
+			// FOR KEY SHARE protects only the row's existence and its referenced keys, so its holder survives an upsert that cannot change them.
 			onlyKeyShare := h.modes&^Mode(plan.ForKeyShare).set() == 0
 			keepsReferencedKey := c.Row != nil && !isIndexReferenced
 			if !onlyKeyShare || !keepsReferencedKey {
@@ -321,6 +328,7 @@ func (s *Sequencer) abortConflicting(r *catalog.Relation, c *ingest.RecordChange
 		note(&pendingRow{res: res, row: c.Key, ticket: t, valueUnknown: true})
 	}
 	for _, to := range rows.References(s.o.Catalog.Current(), r, c.Row) {
+		// Parent is nil if the referenced table has been dropped.
 		if to.Parent == nil {
 			continue
 		}

@@ -51,6 +51,7 @@ func (in *admission) admitEvents(ctx context.Context) (*log.Ticket, error) {
 	switch e.State {
 	case codes.LockNotAvailable, codes.DeadlockDetected, codes.SerializationFailure:
 		return nil, errs.New(errs.Unavailable, "an open transaction is in the way of the events: %v", err)
+	// The events may conflict with their own first copy, if an idempotent producer has sent the batch again.
 	case codes.UniqueViolation:
 		if t, err := in.answerProducerRetry(); t != nil || err != nil {
 			return t, err
@@ -70,6 +71,7 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	a.Batches = slices.Clone(a.Batches)
 	var added ingest.Decoded
 	tx.producedEvents = map[Resource]row.Row{}
+	// An expected offset (a.Expect) is a condition of the whole request, like an expected revision.
 	tx.command.conditional = len(a.Expect) > 0
 	stored := ingest.Receipts{}
 	for _, p := range in.batches {
@@ -86,6 +88,7 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 			return nil, err
 		}
 		stored[b.Partition] = append(stored[b.Partition], receipts...)
+		// Stamp removes the records of duplicates unless they are rejected, and Sparse lets the log leave their offsets unused.
 		a.Sparse = a.Sparse || slices.ContainsFunc(receipts, func(r ingest.Receipt) bool { return r.Duplicate })
 	}
 	if wanted, ok := a.Attachment.(ingest.Receipts); ok {
@@ -99,6 +102,7 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 		e.State = codes.UniqueViolation
 		return nil, cmp.Or(tx.AwaitSeen(ctx), error(e))
 	}
+	// The revisions may continue those of appends that are not durable yet. This append must fail if one of those does.
 	a.After = slices.Concat(a.After, tx.dependencies)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,6 +174,7 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 // Otherwise the batch comes from a Kafka producer, and may hold several independent requests with no mark between them. A condition on tags
 // is then also checked against the earlier events of the batch, which may belong to other requests.
 func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand bool, added *ingest.Decoded) (receipts []ingest.Receipt, err error) {
+	// earlier maps each tag to the encoded new events of this batch that have it.
 	table, earlier := p.rel.AsTable(), map[string][][]byte{}
 	for i := range p.events {
 		e := &p.events[i]
@@ -191,6 +196,7 @@ func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand
 		}
 		for _, b := range e.Boundaries {
 			err := tx.addBoundary(ctx, p.rel, b)
+			// A matching event must have the first tag of the condition, so only the events with that tag are checked.
 			for n := 0; err == nil && !isOneCommand && n < len(earlier[b.Tags[0]]); n++ {
 				err = (&boundary{stream: p.rel, Boundary: b}).check(earlier[b.Tags[0]][n])
 			}

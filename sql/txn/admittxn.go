@@ -113,6 +113,7 @@ func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.
 // admitLargeTxn submits the commit of a Kafka transaction that is too large to decode in memory, so its keys are unknown. Like any produced
 // record, it aborts the holders of conflicting locks instead of waiting for them.
 func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+	// owner is a placeholder transaction that holds the table locks.
 	owner := s.Begin(ReadCommitted)
 	t, err := s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) {
 		// The unknown records may break a foreign key that a writer of another table has already checked, so all tables that foreign keys
@@ -120,6 +121,7 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 		for _, table := range rows.Connected(s.o.Catalog.Current(), r) {
 			owner.forceExclusiveLock(table.ID, r)
 		}
+		// The rows are unknown, so the list is empty. The call still records the append, and makes later commits wait until it is applied.
 		s.noteProducedRows(r, &ingest.Decoded{}, t)
 		s.noteUntrackedWrite(r.ID, t.Position)
 		s.notePossibleCascade(r, t.Position)

@@ -19,6 +19,7 @@ type lastLocked struct {
 // noteLocked remembers the stored version of a row that was just locked, for the Write of that row that is likely to follow.
 func (tx *Tx) noteLocked(res Resource, intent Intent, v *Version) {
 	willWrite := modes(intent)&writeIntent.set() != 0
+	// v is not the stored row if the transaction has written the row itself, or has hidden the stored rows with TRUNCATE.
 	known := !v.Own && willWrite && !tx.Truncated(res.ID)
 	tx.lastLocked = lastLocked{res, buffer.Stored{Known: known, Row: v.encoded}}
 }

@@ -51,6 +51,7 @@ func (tx *Tx) addBoundary(ctx context.Context, stream *catalog.Relation, conditi
 	if err := checkTags(condition.Tags); err != nil {
 		return err
 	}
+	// The search reads the heap, so it first waits for the stream's acknowledged commits and for the applier's background writes.
 	if err := s.AwaitAcknowledged(ctx, stream); err != nil {
 		return err
 	}
@@ -99,6 +100,8 @@ func (b *boundary) check(encoded []byte) error {
 // lacksEvents reports whether a stream may have events that cannot be looked up by tag yet. arrivals is the id of the stream's index of
 // tags. The events of a large commit are not listed in mu.pending, so they are found only once that index has them. The caller holds mu.
 func (s *Sequencer) lacksEvents(arrivals delta.RelationID) bool {
+	// Only a commit whose events are not kept in memory sets lastWrite for this index. If that commit has failed, mu.applied may stay below
+	// its Position, which is why isAllApplied is asked too.
 	hasUnappliedCommit := s.mu.applied.Less(s.mu.lastWrite[arrivals]) && !s.isAllApplied()
 	return hasUnappliedCommit || s.o.Heap.IsBehind(arrivals)
 }
@@ -141,6 +144,7 @@ func (tx *Tx) checkBoundaries() error {
 		if s.lacksEvents(arrivals) {
 			return errs.SQL(codes.SerializationFailure, "could not serialize access: a large transaction is appending to %q", b.stream.Name).WithHint("Retry the transaction.")
 		}
+		// The unapplied events with the first tag form a chain in mu.pending, newest first. It is followed back to those already checked.
 		for p := s.mu.pending.at(Resource{arrivals, b.Tags[0]}).newestValid(); p != nil && p.ticket.Position.Sequence > b.checked; p = p.older.newestValid() {
 			if err := b.check(p.row); err != nil {
 				return err

@@ -134,6 +134,7 @@ func (tx *Tx) bufferLocks() error {
 // order of the savepoints, so the caller has first moved the older row locks out of tx.taken (bufferLocks).
 func (tx *Tx) noteLoaded(sets []keySet) {
 	var list []takenLock
+	// Nothing is listed unless a savepoint or another LockMark is open (tx.taken.open).
 	for i := 0; i < len(sets) && tx.taken.open > 0; i++ {
 		for _, key := range sets[i].sorted {
 			list = append(list, takenLock{heldLock{Resource{sets[i].id, string(key)}, sets[i].lockModes()}, tx.taken.last})

@@ -18,7 +18,8 @@ func (c *Chain) Commit(ctx context.Context, tx *Tx, now time.Time) (wait func() 
 		tx.addDependency(c.last)
 	}
 	// Some commits cannot be pipelined, and go through the blocking Tx.Commit. An external Kafka cluster may fail one append and accept the
-	// next one, which is already in flight. A change of the catalog must be visible to the next transaction.
+	// next one, which is already in flight. A change of the catalog must be visible to the next transaction. Only Tx.Commit handles a
+	// transaction that has spilled to disk, one that keeps its locks until it is applied, and one with an unfinished TRUNCATE.
 	isOverKafka := tx.seq.o.Log.Shared() != nil
 	changesDefinitions := len(tx.catalogRecords) > 0
 	if isOverKafka || changesDefinitions || tx.Large() || tx.keepsLocks() || tx.Truncates() {

@@ -27,7 +27,9 @@ func (tx *Tx) Write(c Change) error {
 	if err := tx.checkNotErased(&c); err != nil {
 		return err
 	}
+	// After this write, the table's changes are no longer only rows that ALTER TABLE has copied (rewritten.go).
 	delete(tx.rewritten, c.Relation.ID)
+	// If this is the row that was locked last, its stored version is kept with the change, which saves the applier a read (attached.go).
 	var stored buffer.Stored
 	if l := &tx.lastLocked; l.res.ID == c.Relation.ID && l.res.Key == string(c.Key) {
 		stored = l.stored
@@ -91,6 +93,7 @@ func (tx *Tx) Touched(rel delta.RelationID, key []byte, n int) bool {
 // changes. Follow returns the row's present primary key, or nil if the transaction has deleted the row since.
 func (tx *Tx) Follow(rel *catalog.Relation, key []row.Value, n int) ([]row.Value, error) {
 	for {
+		// Departure finds the next change that has removed the row from this key. Moved is the row under its new key, or nil after a delete.
 		r, found, err := tx.changes.Departure(rel.ID, rows.KeyOf(nil, rel, key), n)
 		if err != nil || found && r.Moved == nil {
 			return nil, err
@@ -137,6 +140,7 @@ func (tx *Tx) Between(from, to int, fn func([]Change) error) error {
 
 // Last returns the transaction's final version of the row that c changes, or nil if the row is deleted. c must come from Tx.Since.
 func (tx *Tx) Last(c *Change) row.Row {
+	// If the transaction has changed no row of the relation twice, c itself is the final version.
 	if c.Relation.Keyed() && !tx.changes.Repeats(c.Relation.ID) {
 		return c.New
 	}
@@ -224,6 +228,7 @@ func (t Table) Lookup(x *catalog.Index, value []byte, fn func(key []byte) error)
 	for lower := value; ; {
 		entries, err := t.Entries(x, lower, row.After(value), false, chunk)
 		for i := 0; i < len(entries) && err == nil; i++ {
+			// An entry may belong to another version of the row, so the row's own entry is computed and compared.
 			if r, _ := t.Row(entries[i].Key); r != nil {
 				if entry, _ := rows.Entry(t.rel, x, r); bytes.Equal(entry, value) {
 					err = fn(entries[i].Key)
@@ -233,6 +238,7 @@ func (t Table) Lookup(x *catalog.Index, value []byte, fn func(key []byte) error)
 		if err != nil || len(entries) < chunk {
 			return err
 		}
+		// Appending a zero byte gives the least key after the last entry, where the next chunk begins.
 		lower = append(bytes.Clone(entries[chunk-1].Entry), 0)
 	}
 }

@@ -56,6 +56,7 @@ func (tx *Tx) checkCommand(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// The error names the unique index of event ids, which is the first index of the stream's definition as a table.
 	return tx.conflictAt(ctx, c.table, c.table.Indexes[0].Name, rows.DecodeRevision(last), "a conditional append to %q has both new events and repeated event ids", c.table.Name)
 }
 

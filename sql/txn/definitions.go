@@ -45,6 +45,7 @@ func stampOf(name string) uint64 { return maphash.String(stampSeed, name) % stam
 // part. The result is the Position of the last commit that held the lock in a conflicting mode, so a plan made before that Position may be
 // stale. It is zero if the transaction already holds the lock.
 func (tx *Tx) LockDefinition(ctx context.Context, name string, exclusive bool, timeout time.Duration) (changed log.Position, err error) {
+	// A shared request conflicts only with exclusive holders, and an exclusive request with all holders. stamp points into the matching array.
 	s, want := tx.seq, Share.set()
 	stamp := &s.mu.stamps.exclusive[stampOf(name)]
 	tx.locksDefinitions = true

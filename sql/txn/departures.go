@@ -53,6 +53,8 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 			occupants[res] = d
 			return nil
 		}
+		// The change removes a row from the key. If the key had no earlier change, that row is the committed one. Otherwise d is nil for a row
+		// that the transaction has inserted, which needs no departure.
 		if !touched {
 			d = &departure{from: res}
 			list = append(list, d)
@@ -61,6 +63,7 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 		if d == nil {
 			return nil
 		}
+		// The row counts as deleted, unless c.Moved has the row under its new key.
 		d.to = nil
 		if c.Moved == nil {
 			return nil
@@ -81,6 +84,7 @@ func (tx *Tx) listDepartures() (list []*departure, err error) {
 // add records the rows that the commit t has deleted or given another primary key. Beyond maxDepartures it evicts the oldest entries.
 func (ds *departures) add(list []*departure, t *log.Ticket) {
 	for _, d := range list {
+		// The transaction has moved the row back to its original key, so the row has not left.
 		if d.to != nil && string(d.to) == d.from.Key {
 			continue
 		}

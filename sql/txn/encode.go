@@ -120,8 +120,9 @@ func (p *piece) encodeTyped() error {
 	return nil
 }
 
-// isOfOneStream reports whether all changes of the piece are rows of the same stream, and whether that stream is plain (ingest.IsPlain): its
-// declared columns do not depend on a row's place in the log.
+// isOfOneStream reports whether all changes of the piece are rows of the same stream, and whether that stream is plain (ingest.IsPlain). A
+// plain stream has columns, and none of them is read from a record's metadata. It is neither keyed nor temporary, and has no unique or
+// foreign key constraint.
 func (p *piece) isOfOneStream() bool {
 	if len(p.changes) == 0 {
 		return false
@@ -225,6 +226,7 @@ func (tx *Tx) joinBatches(pieces [][]log.PartitionBatch) (joined []log.Partition
 	for r := range tx.Relations() {
 		ordered[r.Topic] = r.Events != nil
 	}
+	// parts collects the batches to join. It stays nil for a partition of a keyed stream, so each of its batches gets its own place in joined.
 	parts := map[log.Partition][][]byte{}
 	for _, b := range slices.Concat(pieces...) {
 		if parts[b.Partition] == nil {

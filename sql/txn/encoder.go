@@ -51,6 +51,8 @@ type encoder struct {
 // encodeAhead starts to encode the rows that a bulk insert has added, before the commit. After an error it gives up, and the commit encodes
 // them and reports the error.
 func (tx *Tx) encodeAhead() {
+	// Encoding ahead needs the commit's time. It is also given up if the transaction has rows of a temporary table, which never enter the log,
+	// or rows that ALTER TABLE has copied, whose records the commit marks. Revised says that a change was replaced or undone after its encoding.
 	if tx.CommitTime.IsZero() || tx.writesTemporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
 		tx.dropLoadEncoder()
 		return
@@ -95,6 +97,7 @@ func (tx *Tx) dropLoadEncoder() {
 // takeEncoder returns the encoder for the commit, which the caller must close. It reuses the encoder of a bulk insert (encodeAhead) if the
 // batches encoded so far are still valid, and otherwise returns a new one.
 func (tx *Tx) takeEncoder(now time.Time, roundBytes int) *encoder {
+	// The records must have the commit's time, and the rounds must be no larger than the commit allows.
 	if e := tx.loadEncoder; e != nil && e.now.Equal(now) && e.roundBytes <= roundBytes && e.isCurrent() {
 		tx.loadEncoder = nil
 		return e
@@ -132,6 +135,8 @@ func (e *encoder) start(finishing bool) (err error) {
 	if e.next, err = p.read(e.tx.changes, e.next); err != nil {
 		return err
 	}
+	// A commit in memory needs a new record encoder for each piece, because the piece's decoded rows are kept. A commit that has spilled to
+	// disk reuses the record encoder of an earlier piece, and compresses its batches.
 	if e.roundBytes == 0 {
 		p.records = ingest.NewEncoder(e.now, e.partitions, len(p.changes))
 		p.records.EventsInOrder = true

@@ -108,6 +108,8 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 		if err != nil {
 			return ingest.Receipt{}, err
 		}
+		// repeated says that both events also have the same content. The stream's option decides whether other content is an error. Indexes[0] is
+		// the unique index of event ids.
 		if !repeated && table.Options[catalog.ReusedIDOption] == "refuse" {
 			return ingest.Receipt{}, tx.conflictAt(ctx, table, table.Indexes[0].Name, current, "another event in %q has the same id", table.Name)
 		}
@@ -119,6 +121,7 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 		return ingest.Receipt{}, tx.conflictAt(ctx, table, table.KeyName, current, "cannot append revision %d to %q", stated.Int(), table.Name)
 	}
 	event[e.Revision] = row.NewInt(current + 1)
+	// The claims make the id and the new revision visible to the transaction's later events (lockNewestEntry).
 	if id != nil {
 		err = tx.Claim(e.IDs, id, rows.Key(nil, table, event))
 	}

@@ -166,6 +166,7 @@ func (s *Sequencer) hasHistorySince(rel delta.RelationID, after log.Position) bo
 		return false
 	}
 	reachesBack := !after.Less(h.from)
+	// A history that begins later is still complete for a relation that has not changed since the Position.
 	return reachesBack || !after.Less(s.mu.lastWrite[rel])
 }
 

@@ -77,6 +77,8 @@ func (tx *Tx) commitBulk(ctx context.Context, k log.Bulk, rows *Committed, now t
 	if err != nil {
 		return nil, err
 	}
+	// The rows are not kept in memory, so only the relations are marked as changed. The marks serve the conflict checks of snapshots, the
+	// conditions on the tags of events (lacksEvents), and the statements that follow a changed key (departures.go).
 	return tx.order(ctx, log.Append{Txn: tx.ID, Batches: batches, Attachment: rows}, k.Commit, func(t *log.Ticket) {
 		for r := range tx.Relations() {
 			tx.seq.noteUntrackedWrite(r.ID, t.Position)

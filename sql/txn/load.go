@@ -60,6 +60,7 @@ func newKeys(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row) (sets
 		if areAscending(set.sorted) {
 			continue
 		}
+		// The set of primary keys shares this slice with keys, which must stay in the order of the rows.
 		set.sorted = slices.Clone(set.sorted)
 		slices.SortFunc(set.sorted, bytes.Compare)
 		if !areAscending(set.sorted) {
@@ -114,6 +115,7 @@ func (tx *Tx) lockAll(sets []keySet) bool {
 	if tx.abortErr != nil || tx.diskErr != nil {
 		return false
 	}
+	// Other transactions may keep row locks in their write buffers. Those locks are copied into the lock table, where the check finds them.
 	others := slices.ContainsFunc(s.mu.locks.buffering, func(other *Tx) bool { return other != tx })
 	for _, set := range sets {
 		if s.hasUncached(set.id) {
@@ -181,7 +183,9 @@ func (tx *Tx) Load(rel *catalog.Relation, indexes []catalog.Index, rs []row.Row)
 	if !ok || err != nil {
 		return false, err
 	}
+	// After this insert, the table's changes are no longer only rows that ALTER TABLE has copied (rewritten.go).
 	delete(tx.rewritten, rel.ID)
+	// The applier is told that no stored row has these keys. That is not known after a TRUNCATE, because anyStored then skips its check.
 	stored := buffer.Stored{Known: !tx.Truncated(rel.ID)}
 	for i, r := range rs {
 		c := Change{Relation: rel, New: r}

@@ -86,6 +86,7 @@ func (s *Sequencer) Waiting(p *LockOwner) (_ ReportedLock, waits bool) {
 // reportHeld appends the locks that tx holds to list. It reads the owner, tx.party, only if tx holds a lock. Before the first lock,
 // Tx.WithOwner may be setting that field without the mutex.
 func (t *lockTable) reportHeld(list []ReportedLock, tx *Tx) []ReportedLock {
+	// rows says that the transaction has row locks, in its write buffer or in the lock table. They are reported together as one lock.
 	held, rows := map[Resource]modes{}, slices.Contains(t.buffering, tx)
 	tx.fastPath.Lock()
 	for _, have := range tx.fastPath.list {

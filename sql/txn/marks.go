@@ -72,6 +72,7 @@ func (tx *Tx) ReleaseLocks(since LockMark) {
 // unlock releases the modes l.modes of a lock. It keeps any of them that the write buffer also records for the row, because the transaction
 // took those earlier.
 func (tx *Tx) unlock(l heldLock) {
+	// The version that was remembered for the last locked row may go stale once a lock is released.
 	tx.lastLocked = lastLocked{}
 	if l.isRow() && tx.buffered != nil {
 		older, err := tx.bufferedModes(l.Resource)
@@ -80,6 +81,7 @@ func (tx *Tx) unlock(l heldLock) {
 		}
 		l.modes &^= older
 	}
+	// An empty key is the lock of a whole relation, which the transaction also lists in fastPath or in strongLocks.
 	if l.Key == "" {
 		tx.fastPath.forget(l.ID, l.modes)
 		if have, ok := tx.strongLocks[l.ID]; ok {

@@ -35,6 +35,7 @@ func (tx *Tx) limitLocks() error {
 // queries is running out. In the latter case, a transaction that cannot spill fails with 53200.
 func (tx *Tx) limitMemory(maxBytes limit.Bytes) error {
 	size := tx.changes.Memory()
+	// SetWork charges the size to the pool, and reports whether the pool is so full that this transaction should give up memory.
 	short := tx.memory.SetWork(size) && size >= tx.seq.o.Spill/minSpillDivisor
 	switch {
 	case size < maxBytes && !short:

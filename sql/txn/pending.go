@@ -180,6 +180,8 @@ func (tx *Tx) AwaitSeen(ctx context.Context) error {
 // tryEarlyAck decides whether tx, just submitted at pos, is acknowledged as soon as it is durable, without waiting for the applier.
 // The caller holds mu.
 func (s *Sequencer) tryEarlyAck(tx *Tx, pos log.Position) bool {
+	// The commit must wait for the applier if early acknowledgments are off (Hurry is nil), if a slow append is still unapplied (setBarrier),
+	// or if the applier is too far behind.
 	if s.o.Hurry == nil || s.mu.applied.Less(s.mu.barrier) || pos.Sequence-s.mu.applied.Sequence > maxEarlyAckLag {
 		return false
 	}
@@ -228,6 +230,7 @@ func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Re
 	}
 	s.mu.Unlock()
 	return s.o.WaitApplied(ctx, minPosition(at, s.o.Log.End()))
+	// An acknowledged commit is durable, so the wait never needs to go beyond the durable end of the log.
 }
 
 func minPosition(a, b log.Position) log.Position {

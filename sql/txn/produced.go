@@ -44,6 +44,7 @@ func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error
 			continue
 		}
 		topics = append(topics, rel.Topic)
+		// The records of tables and keyed streams pass through the sequencer, so the history of row versions covers them (reads.go).
 		if rel.AsTable().Keyed() {
 			continue
 		}
@@ -60,6 +61,7 @@ func (tx *Tx) checkProduced(ctx context.Context) (func([]log.Entry) error, error
 	if c == nil {
 		return nil, nil
 	}
+	// If the topics have no new records, the search skips to the end of the log. The end is read first, so that no record can slip in between.
 	if end := c.seq.o.Log.End(); !c.mayHaveGrown() {
 		c.checked = end
 	}
@@ -147,6 +149,7 @@ func (c *producedCheck) checkKafkaCommit(ctx context.Context, b log.PartitionBat
 	if err != nil || txn.Marker-txn.First > maxKafkaCommitOffsets {
 		return errReadChanged
 	}
+	// The transaction spans the offsets from First to Marker. Only those below the partition's durable end can be read from the log.
 	if txn.Marker = min(txn.Marker, bounds.End); txn.First < txn.Marker {
 		err = record.Committed(ctx, c.seq.o.Log, txn, c.checkBatch)
 	}
@@ -171,6 +174,7 @@ func (c *producedCheck) checkAppend(ctx context.Context, e *log.Entry) error {
 	switch {
 	case e.Txn != 0: // This is a SQL commit, whose rows checkVersions compares with the reads.
 		return nil
+	// Lacking lists the topics whose records in this append are no longer kept. They cannot be checked, so they count as a conflict.
 	case slices.ContainsFunc(e.Lacking, c.wasRead):
 		return errReadChanged
 	}

@@ -42,6 +42,7 @@ func (tx *Tx) holdStream(ctx context.Context, stream *catalog.Relation) error {
 	if err := s.o.OrderStream(ctx, stream); err != nil {
 		return err
 	}
+	// The end offsets are recorded only for the local log, because the producers of an external Kafka cluster cannot be blocked.
 	if s.o.Log.Shared() == nil {
 		if err := s.AwaitRelation(ctx, stream.ID); err != nil {
 			return err
@@ -175,6 +176,8 @@ func (s *Sequencer) admitInTurn(ctx context.Context, resolve func() []*catalog.R
 	if err != errAdmitAgain {
 		return t, err
 	}
+	// turn is a placeholder transaction that owns the batch's locks (awaitTurn). In each attempt, held lists the relations whose producers
+	// are blocked. The attempt waits for the first of them only, and admit fails again if another is still blocked.
 	turn := s.Begin(ReadCommitted)
 	defer turn.Rollback()
 	for err == errAdmitAgain {

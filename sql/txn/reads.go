@@ -110,6 +110,7 @@ func (tx *Tx) versionsSince(n int) (_ []pastVersion, end int, err error) {
 		}
 	}
 	first := sort.Search(len(h.versions), func(i int) bool { return tx.snapshot.at.Less(h.versions[i].at) })
+	// n and end count from the first version ever recorded, and h.dropped of those have since left the front of the slice.
 	return h.versions[max(first, n-h.dropped):], h.dropped + len(h.versions), nil
 }
 
@@ -128,6 +129,7 @@ func (tx *Tx) checkVersions(versions []pastVersion) error {
 		if len(set.ranges) == 0 {
 			continue
 		}
+		// before is the row as the snapshot has it. A row without a primary key is only ever appended, so it has no earlier version.
 		var before []byte
 		var err error
 		if set.rel.Keyed() {

@@ -145,6 +145,7 @@ func (tx *Tx) lockedVersion(ctx context.Context, rel *catalog.Relation, key []by
 	if !v.Exists && !v.Own {
 		tx.unlock(granted)
 	}
+	// The result of the check is final, unless it is ErrChanged for a FOR KEY SHARE lock on a row that still exists.
 	if err = tx.CheckVisible(rel, key, &v); err != ErrChanged || intent != ToRead(plan.ForKeyShare) || !v.Exists {
 		return v, err
 	}
@@ -173,6 +174,8 @@ func (tx *Tx) CheckVisible(rel *catalog.Relation, key []byte, newest *Version) e
 	if known && !changed {
 		return nil
 	}
+	// Either the history is incomplete, or the row has changed and does not exist now. The row is therefore compared with the snapshot's
+	// version. A row that was both inserted and deleted since the snapshot is no conflict.
 	before, had, err := tx.snapshot.rows.Get(rel.ID, key)
 	if err == nil && (had != newest.Exists || !bytes.Equal(before, newest.encoded)) {
 		return ErrChanged
@@ -205,6 +208,7 @@ func (tx *Tx) CurrentReadState() ReadState { return ReadState{tx.seq.o.Log.End()
 // changes from key to key, and so never mistakes another row at the same key for this one. It fails with ErrChanged if it cannot tell where
 // the row is.
 func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, seen row.Row, sight ReadState, intent Intent, timeout time.Duration) (Locked, error) {
+	// Each iteration locks one key. at is the Position at which the row had that key, and followed says that it is not the original key.
 	for at, followed := sight.At, false; ; {
 		res := Resource{rel.ID, string(key)}
 		added, err := tx.lock(ctx, res, modes(intent), timeout)
@@ -224,6 +228,8 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 			vacant := !v.Exists && !v.Own && !followed
 			d, untracked = tx.seq.departureAfter(res, at, vacant)
 		}
+		// No recorded commit has removed the row from this key. If the row differs and some departures were not recorded (untracked), it may be
+		// another row.
 		if d == nil {
 			l, err := compareSeen(rel, key, &v, seen, intent)
 			if err == nil && l.Changed && untracked {
@@ -231,6 +237,7 @@ func (tx *Tx) LockSeen(ctx context.Context, rel *catalog.Relation, key []byte, s
 			}
 			return l, err
 		}
+		// The commit d has deleted the row or moved it to the key d.to. That commit may not be durable yet, so tx must fail if it does.
 		tx.addDependency(d.ticket)
 		tx.unlock(heldLock{res, added})
 		if d.to == nil {
@@ -248,6 +255,7 @@ func compareSeen(rel *catalog.Relation, key []byte, v *Version, seen row.Row, in
 	if bytes.Equal(before, v.encoded) {
 		return Locked{Row: slices.Clone(seen), Key: key}, nil
 	}
+	// Different bytes do not prove a change, because the transaction's own version has no encoded form. Both rows are therefore encoded alike.
 	now, err := v.Row(rel)
 	if err != nil || now == nil {
 		return Locked{Changed: true, Own: v.Own}, err

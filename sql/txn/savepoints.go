@@ -90,6 +90,7 @@ func (tx *Tx) keepSavepoints(n int) {
 // undo forgets the changes and definitions after a savepoint.
 func (tx *Tx) undo(sp savepoint) error {
 	tx.truncated = slices.Clip(tx.truncated[:sp.truncated])
+	// DDL is being undone. The buffer finds its sorted copies of the changes by the ids of indexes and tables, which later DDL may reuse.
 	if sp.records < len(tx.catalogRecords) {
 		tx.changes.ForgetOrders()
 	}

@@ -156,6 +156,7 @@ func (s *Sequencer) AwaitAllApplied(ctx context.Context) (p log.Position, err er
 // every change of the catalog.
 func (s *Sequencer) AwaitRelation(ctx context.Context, rel delta.RelationID) error {
 	s.mu.Lock()
+	// The wait is needed if the heap lacks the relation's last write, or if the catalog lacks its newest submitted definition.
 	behind := s.mu.applied.Less(s.mu.lastWrite[rel]) || s.o.Catalog.Current().Version(rel) < s.mu.definedVersions[rel]
 	s.mu.Unlock()
 	if !behind {

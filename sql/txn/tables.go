@@ -80,6 +80,7 @@ func (tx *Tx) LockTable(ctx context.Context, rel delta.RelationID, mode Mode, ti
 		if _, err := tx.lock(ctx, res, mode.set(), timeout); err != nil {
 			return err
 		}
+		// The lock table has granted the lock. It is listed in fastPath regardless of strong locks, so that later requests find it held.
 		tx.fastPath.note(rel, mode, func() bool { return true })
 	}
 	// A transaction that excludes other writers relies on seeing all rows of the table, so Kafka producers must be blocked too.
@@ -161,6 +162,7 @@ func (tx *Tx) disableFastPathLocked(rel delta.RelationID) {
 // AwaitWriters waits for the end of the transactions that are writing to a table now. It blocks no other transaction.
 func (tx *Tx) AwaitWriters(ctx context.Context, rel delta.RelationID, timeout time.Duration) error {
 	tx.disableFastPath(rel)
+	// SHARE conflicts with the ROW EXCLUSIVE lock of every writer. The argument true limits the wait to the present holders.
 	return tx.awaitFree(ctx, Resource{ID: rel}, Share.set(), true, timeout)
 }
 

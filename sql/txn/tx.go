@@ -161,6 +161,7 @@ func (tx *Tx) release() {
 	tx.seq.removeActive(tx)
 	changes, buffered := tx.changes, tx.buffered
 	tx.catalogRecords, tx.truncated, tx.buffered = nil, nil, nil
+	// A used buffer is replaced by an empty one, so that the ended transaction has no changes.
 	if changes.Count() > 0 || changes.Large() {
 		tx.changes = tx.seq.newBuffer()
 	}
@@ -182,6 +183,7 @@ func (tx *Tx) release() {
 func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if !tx.Dirty() {
 		tx.Rollback()
+		// Nothing is written, but the transaction may have read rows of commits that are not durable yet, and must fail if those do.
 		return log.Position{}, tx.AwaitSeen(ctx)
 	}
 	if err := tx.checkBeforeCommit(); err != nil {
@@ -192,6 +194,7 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		tx.Rollback()
 		return log.Position{}, err
 	}
+	// A commit with DDL blocks the creation of topics, to keep its new names free (names.go). The block ends at the latest with the outcome.
 	if len(tx.catalogRecords) > 0 {
 		defer tx.AfterOutcome(tx.names.release)
 	}
@@ -374,12 +377,14 @@ func (tx *Tx) noteOrdered(t *log.Ticket) {
 	s := tx.seq
 	s.mu.lastAppend = t
 	tx.committed = true
+	// DDL and large commits are not acknowledged early, and neither are the commits that follow before they are applied.
 	if len(tx.catalogRecords) > 0 || tx.Large() || tx.Size() > maxEarlyAckBytes {
 		s.setBarrier(t.Position)
 	}
 	for _, r := range tx.catalogRecords {
 		s.mu.definedVersions[r.ID] = r.Version
 		s.mu.lastWrite[wholeCatalog], s.mu.lastDefinition = t.Position, t
+		// DDL whose lock excludes writers invalidates the rows that were written under older definitions (validate).
 		if tx.ExcludesWriters(r.ID) {
 			s.mu.minWriteVersions[r.ID] = r.Version
 		}
@@ -423,6 +428,7 @@ func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 func (tx *Tx) setEntriesPending(decoded *ingest.Decoded, t *log.Ticket) {
 	for i := range decoded.Changes {
 		c := &decoded.Changes[i]
+		// The row is nil for a delete. It is empty if the encoder has dropped its values because the relation has no such entries.
 		if len(c.Row) == 0 {
 			continue
 		}

@@ -96,6 +96,7 @@ func (tx *Tx) awaitHeap(ctx context.Context, t *log.Ticket) error {
 	if err := o.WaitApplied(ctx, t.Position); err != nil {
 		return err
 	}
+	// The catalog now has the names of the transaction's new relations, so the creation of topics need no longer be blocked (names.go).
 	tx.names.release()
 	for rel := range tx.Relations() {
 		if err := o.AwaitTable(ctx, rel.ID); err != nil {

@@ -20,6 +20,8 @@ type unindexedRows struct {
 // canDeferIndexing reports whether produced changes affect no constraint, snapshot or lock, and so need not be entered by key into
 // mu.pending. The caller holds mu.
 func (s *Sequencer) canDeferIndexing(r *catalog.Relation, changes []ingest.RecordChange) bool {
+	// history.readers are the transactions with a snapshot. locks.buffering are those with row locks outside the lock table, which the loop
+	// below would miss.
 	if r.Constrained() || s.o.Catalog.Current().IsReferredTo(r.ID) || len(s.mu.history.readers)+len(s.mu.locks.buffering) > 0 {
 		return false
 	}
@@ -38,6 +40,7 @@ func (s *Sequencer) indexOldestBatch(table delta.RelationID) bool {
 		return false
 	}
 	for i := range batches[0].changes {
+		// A generated key depends on the record's offset, so it is not known before the record is applied.
 		if c := &batches[0].changes[i]; !c.Generated {
 			s.addPending(&pendingRow{res: Resource{table, string(c.Key)}, row: c.Encoded, ticket: batches[0].ticket})
 		}
@@ -56,6 +59,7 @@ func (s *Sequencer) indexAllBatches(table delta.RelationID) {
 // batches, so that a long backlog does not block other commits.
 func (s *Sequencer) lockAndIndex(table delta.RelationID) {
 	s.mu.Lock()
+	// The loop is limited to the batches that exist now, so that it ends while producers add more. The rest are moved in one hold of mu.
 	for n := len(s.mu.unindexed[table]); n > 1 && s.indexOldestBatch(table); n-- {
 		s.mu.Unlock()
 		runtime.Gosched()

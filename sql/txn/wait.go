@@ -94,6 +94,7 @@ func (t *lockTable) enqueue(w *waiter) {
 	l, p := t.locks.at(w.res), w.tx.party
 	l.queue = append(l.queue, w)
 	p.waiter = w
+	// One request may close several cycles, so the search repeats until none is left or the wait of w is over.
 	for p.waiter == w {
 		cycle, queuedWaiter := t.findCycle(w, true)
 		if cycle == nil {
