@@ -152,18 +152,18 @@ func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Va
 			return nil, errors.Join(err, src.close())
 		}
 	}
-	// A version fixes the rows that are read, so the definitions can be checked now. A query that reads the tables' heap without a version is
-	// checked later (takeSnapshot).
-	if check && src.version != nil {
-		if err := s.CheckDefinitions(r.relations...); err != nil {
-			return nil, errors.Join(err, src.close())
-		}
-	}
 	rows := &Rows{src: src, engine: routeName(c)}
 	// A plan with sub-plans for DuckDB or the shards is compiled for this run alone, and is used instead of r.program.
 	if c.delegation != nil {
 		c.delegation.rows = rows
 		if program, err = c.delegation.prepare(ctx, src, args); err != nil {
+			return nil, errors.Join(err, src.close())
+		}
+	}
+	// A version fixes the rows that are read, so the definitions can be checked now that prepare may have acquired one. A query that reads the
+	// tables' heap without a version is checked later (takeSnapshot).
+	if check && src.version != nil {
+		if err := s.CheckDefinitions(r.relations...); err != nil {
 			return nil, errors.Join(err, src.close())
 		}
 	}

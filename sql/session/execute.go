@@ -345,6 +345,9 @@ func (s *frame) create(ctx context.Context, p *prepared, st *plan.CreateRelation
 		return nil, err
 	}
 	n, err := s.fill(ctx, w, p, st.Query, args)
+	if err == nil && p.statement != nil { // The tag does not show that the statement is DDL.
+		s.audit("CREATE TABLE AS", p.statement.Text())
+	}
 	return command(fmt.Sprintf("SELECT %d", n)), err
 }
 

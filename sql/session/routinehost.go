@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -195,8 +194,8 @@ func (h *host) Run(st routine.Statement, args []row.Value, interleaved bool, eac
 	if err != nil && err != routine.ErrEnough {
 		return n, h.s.clientError(ctx, err)
 	}
-	if r.tag != "" { // A tag such as "UPDATE 3" ends with the count.
-		n, _ = strconv.ParseInt(r.tag[strings.LastIndexByte(r.tag, ' ')+1:], 10, 64)
+	if r.tag != "" { // A tag such as "UPDATE 3" has the count.
+		n = r.affected()
 	}
 	return n, nil
 }

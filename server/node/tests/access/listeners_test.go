@@ -197,7 +197,8 @@ func TestAudit(t *testing.T) {
 	s := nodetest.Start(t)
 	createUsers(t, s, nil, "ann")
 	ann := fixture.ConnectAs(t, s, "ann")
-	nodetest.Exec(t, ann, "CREATE TABLE t (id int)", "GRANT SELECT ON t TO public", "CREATE ROLE bob PASSWORD 'do not tell'", "ALTER ROLE bob SET timezone = 'CET'")
+	nodetest.Exec(t, ann, "CREATE TABLE t (id int)", "GRANT SELECT ON t TO public", "CREATE ROLE bob PASSWORD 'do not tell'", "ALTER ROLE bob SET timezone = 'CET'",
+		"CREATE TABLE copied AS TABLE t")
 	if _, err := pgx.Connect(t.Context(), "postgres://ann:wrong@"+s.PG+"/miracledb?sslmode=disable"); err == nil {
 		t.Error("came in by a wrong password")
 	}
@@ -206,7 +207,7 @@ func TestAudit(t *testing.T) {
 		t.Fatal(answer)
 	}
 	want := []string{"login ann postgresql", "definition ann CREATE TABLE t (id int)", "grant ann GRANT SELECT ON t TO public", "definition ann CREATE ROLE bob PASSWORD '…'",
-		"setting ann ALTER ROLE bob SET timezone = 'CET'", "refusal ann postgresql", "login ann http", "backup ann http"}
+		"setting ann ALTER ROLE bob SET timezone = 'CET'", "definition ann CREATE TABLE copied AS TABLE t", "refusal ann postgresql", "login ann http", "backup ann http"}
 	query := "SELECT _value FROM __audit ORDER BY _offset"
 	var got []string
 	for range 200 {

@@ -179,9 +179,10 @@ func TestQueriesBesideRewrites(t *testing.T) {
 	nodetest.Exec(t, c, fmt.Sprintf(fill, "t"))
 	ctx, stop := context.WithCancel(t.Context())
 	var readers sync.WaitGroup
-	for _, m := range cluster.Members[:2] {
+	for i, route := range []string{"auto", "auto", "analytic", "analytic"} {
+		m := cluster.Members[i%2]
 		reader := m.Connect(t)
-		nodetest.Exec(t, reader, fixture.ReadsLatest+"; TABLE t", "RESET miracledb.read")
+		nodetest.Exec(t, reader, fixture.ReadsLatest+"; TABLE t", "RESET miracledb.read", "SET miracledb.route = "+route)
 		readers.Go(func() {
 			for ctx.Err() == nil {
 				for query, want := range map[string]int{"SELECT sum(u) FROM t": 300, "SELECT u FROM t WHERE id = 7": 1, "SELECT count(*) FROM t a JOIN t b USING (id)": 300} {
