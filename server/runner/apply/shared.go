@@ -24,22 +24,27 @@ import (
 //     view's other inputs or on the clock.
 //   - An append to the table of the shards' partial results, if a view treats each row inserted there as an event.
 type commonEnds struct {
-	snap      *catalog.Snapshot
-	timeTopic log.TopicID
-	topics    map[log.TopicID]bool
+	snap        *catalog.Snapshot
+	followsCuts bool
+	timeTopic   log.TopicID
+	topics      map[log.TopicID]bool
 	// triggers caches the result of triggersOf, which compiles the view.
 	triggers map[*catalog.Relation][]delta.RelationID
 }
 
-// refresh recomputes c.topics, the topics whose appends end a tick, if the catalog has changed.
-func (c *commonEnds) refresh(o *tick.Options) {
+// refresh recomputes c.topics, the topics whose appends end a tick, if the catalog has changed. followsCuts says that the node is a member
+// of a cluster, or replays the log of one.
+func (c *commonEnds) refresh(o *tick.Options, followsCuts bool) {
 	snap := o.Catalog.Current()
-	// A node outside a cluster needs these topics only if its database has partial results of shards.
-	if c.snap == snap || !o.Replicated && !hasPartials(snap) {
+	if c.snap == snap && c.followsCuts == followsCuts {
 		return
 	}
 	known := c.triggers
-	*c = commonEnds{snap: snap, topics: map[log.TopicID]bool{}, triggers: map[*catalog.Relation][]delta.RelationID{}}
+	*c = commonEnds{snap: snap, followsCuts: followsCuts, topics: map[log.TopicID]bool{}, triggers: map[*catalog.Relation][]delta.RelationID{}}
+	// Any other node needs these topics only if its database has partial results of shards.
+	if !followsCuts && !hasPartials(snap) {
+		return
+	}
 	if t, ok := o.Log.Topic(catalog.TimeTopic); ok {
 		c.timeTopic, c.topics[t.ID] = t.ID, true
 	}
@@ -50,7 +55,7 @@ func (c *commonEnds) refresh(o *tick.Options) {
 		}
 		// Only a view with emit = 'on_window_close' (Final) or a temporal join has triggers, and they matter only in a cluster.
 		dependsOnOrder := view.Final || view.Temporal
-		if !dependsOnOrder || o.WithoutViews || !o.Replicated {
+		if !dependsOnOrder || o.WithoutViews || !followsCuts {
 			continue
 		}
 		streams, ok := known[view]
@@ -95,9 +100,14 @@ func compileIfValid(o *tick.Options, view *catalog.Relation, snap *catalog.Snaps
 
 // noteCut records in t whether its last append is a shared cut, at which all members of a cluster end a tick, and the decisions that the
 // leader has recorded there.
+//
+// In a cluster, the passing of time alone closes windows only at shared cuts. A single node that replays a cluster's log, as after a restore,
+// must close them at the same Positions. It therefore acts as a member from the first cut of a cluster until the next start of a server.
 func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
-	t.Moment.Replicated = a.o.Replicated
-	if !a.o.Replicated {
+	orders := a.ordersOf(last)
+	a.isClusterLog = orders.InCluster || a.isClusterLog && !orders.Start
+	t.Moment.Replicated = a.o.Replicated || a.isClusterLog
+	if !t.Moment.Replicated {
 		return a.noteAnnouncements(t, last)
 	}
 	// A shared cut is a record of the time topic, a change of the catalog, the end of a log that never grows, or a Position from which a
@@ -108,7 +118,7 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 		switch b.Partition.Topic {
 		case log.CatalogTopicID:
 			t.Moment.Shared = true
-		case a.common.timeTopic:
+		case a.timeTopic:
 			t.Moment.Shared = true
 			t.Orders, err = tick.ReadOrders(b.Batch)
 			t.Moment.Announcements = t.Orders.Announcements

@@ -39,7 +39,8 @@ func (a *Applier) changesJoinedTable(e *log.Entry) bool {
 // endsTick reports whether an append must be the last in its tick, because all members of a cluster end a tick there, or because the replay
 // must stop at its Position (a.tickEnds).
 func (a *Applier) endsTick(e *log.Entry) bool {
-	return writesAnyOf(e, a.common.topics) || len(a.tickEnds) > 0 && !e.Position.Less(a.tickEnds[0])
+	isCommonEnd := writesAnyOf(e, a.common.topics) || a.ordersOf(e).InCluster
+	return isCommonEnd || len(a.tickEnds) > 0 && !e.Position.Less(a.tickEnds[0])
 }
 
 // spanOf returns the tick.Span of a tick, which lets the views merge ticks by the same rules as CountNextTick.

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -23,8 +24,8 @@ type temporalTopics struct {
 	snap *catalog.Snapshot
 	// events are the topics from which the events come, and tables those from which the joined tables are computed.
 	events, tables map[log.TopicID]bool
-	// alone are the topics to which each append is a tick of its own. Their streams feed a view that combines the watermarks of several
-	// inputs (mergesWatermarks), or supply the events of a temporal join whose result depends on the time (dependsOnTime).
+	// alone are the topics to which each append is a tick of its own. They feed a view that combines the watermarks of several inputs
+	// (mergesWatermarks), or a temporal join whose result depends on the time (addTimedJoin).
 	alone map[log.TopicID]bool
 	// readsClock caches whether a view's query uses now(), because the view must be compiled to find that out.
 	readsClock map[*catalog.Relation]bool
@@ -51,45 +52,45 @@ func (t *temporalTopics) refresh(o *tick.Options) {
 				t.add(in, in.OnlyAdds())
 			}
 		}
-		if view.Temporal && !view.Internal() && !o.WithoutViews && t.dependsOnTime(o, view, known) {
-			for _, in := range t.inputsOf(view) {
-				if in.OnlyAdds() {
-					t.addAlone(in)
-				}
-			}
+		if view.Temporal && !view.Internal() && !o.WithoutViews {
+			t.addTimedJoin(view, func(view *catalog.Relation) bool { return t.usesNow(o, view, known) })
 		}
 	}
 }
 
-// dependsOnTime reports whether the result of a temporal join for an event depends on the time at which the event's tick ends. It does if
-// the join uses now(), or if the passing of time may change a view that it looks up. The map known is t.readsClock from before
-// the catalog changed.
-func (t *temporalTopics) dependsOnTime(o *tick.Options, join *catalog.Relation, known map[*catalog.Relation]bool) bool {
-	readsClock := func(view *catalog.Relation) bool {
-		reads, ok := known[view]
-		if !ok {
-			p := compileIfValid(o, view, t.snap)
-			reads = p != nil && p.ReadsClock()
-		}
-		t.readsClock[view] = reads
-		return reads
-	}
+// addTimedJoin adds to t.alone the topics of a temporal join whose result would otherwise depend on the times at which ticks end. That is so
+// if the passing of time alone may change the join or a view from which it is computed.
+func (t *temporalTopics) addTimedJoin(join *catalog.Relation, usesNow func(*catalog.Relation) bool) {
 	changesWithTime := func(rel *catalog.Relation) bool {
 		isExpiringTier := rel.Expires() && !rel.OnlyAdds() // The rows of other relations expire by an order in the log.
-		return rel.Kind == catalog.MaterializedView && (isExpiringTier || rel.Final || readsClock(rel))
+		return rel.Kind == catalog.MaterializedView && (isExpiringTier || rel.Final || usesNow(rel))
 	}
-	return readsClock(join) || slices.ContainsFunc(t.inputsOf(join), func(in *catalog.Relation) bool {
-		return !in.OnlyAdds() && slices.ContainsFunc(t.snap.WithSources(in), changesWithTime)
-	})
+	isTimed := func(rel *catalog.Relation) bool { return slices.ContainsFunc(t.snap.WithSources(rel), changesWithTime) }
+	if !isTimed(join) {
+		return
+	}
+	own := temporalTopics{snap: t.snap, events: map[log.TopicID]bool{}, tables: map[log.TopicID]bool{}, alone: t.alone}
+	readsTime := usesNow(join)
+	for _, in := range t.inputsOf(join) {
+		own.add(in, in.OnlyAdds())
+		readsTime = readsTime || !in.OnlyAdds() && isTimed(in)
+	}
+	// Time may release rows, such as a window that an idle timeout closes. They must not see the changes of a table that follow.
+	maps.Copy(t.alone, own.tables)
+	if readsTime { // Each event must see now(), and the views that it looks up, as of its own time.
+		maps.Copy(t.alone, own.events)
+	}
 }
 
-// addAlone makes each append to the streams from which rel is computed a tick of its own.
-func (t *temporalTopics) addAlone(rel *catalog.Relation) {
-	for _, source := range t.snap.WithSources(rel) {
-		if source.Kind == catalog.Stream {
-			t.alone[source.Topic] = true
-		}
+// usesNow reports whether a view's query uses now(). The map known is t.readsClock from before the catalog changed.
+func (t *temporalTopics) usesNow(o *tick.Options, view *catalog.Relation, known map[*catalog.Relation]bool) bool {
+	reads, ok := known[view]
+	if !ok {
+		p := compileIfValid(o, view, t.snap)
+		reads = p != nil && p.ReadsClock()
 	}
+	t.readsClock[view] = reads
+	return reads
 }
 
 // inputsOf returns the stored relations that a view reads, directly or through plain views.
@@ -124,7 +125,11 @@ func (t *temporalTopics) add(rel *catalog.Relation, events bool) {
 			t.addTable(partials)
 		}
 		if t.mergesWatermarks(in) {
-			t.addAlone(in)
+			for _, source := range t.snap.WithSources(in) {
+				if source.Kind == catalog.Stream {
+					t.alone[source.Topic] = true
+				}
+			}
 		}
 		if events && in.Kind == catalog.Stream {
 			t.events[in.Topic] = true

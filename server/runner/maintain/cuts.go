@@ -76,6 +76,7 @@ func (o *options) submitCut(ctx context.Context, in *term, orders tick.Orders) (
 	if in == nil {
 		return nil, errs.New(errs.Unavailable, "appending a shared cut: %w", log.ErrNotLeader)
 	}
+	orders.InCluster = true
 	return orders.Submit(ctx, in.log, o.Clock.Now())
 }
 

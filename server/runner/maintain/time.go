@@ -61,7 +61,7 @@ func (c *source) listExpiring() {
 // noteArrival sets the time from which retention is measured for the rows that views append in the tick t. The members of a cluster must
 // expire the same rows although their ticks differ. They therefore all use the time of the first append after the last shared cut, a
 // Position at which every member ends a tick. The time is never before t.CellStart, the start of the interval whose rows expire together,
-// because a restore ignores the shared cuts and must expire the same rows too.
+// because a restore dates the rows by their steps and must expire the same rows too.
 func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:

@@ -35,6 +35,8 @@ type Orders struct {
 	// Faults has, for some views, the instant in Unix microseconds up to which the records of their skipped faults (rows on which the query
 	// failed) expire.
 	Faults map[delta.RelationID]int64 `json:"faults,omitempty"`
+	// InCluster says that the leader of a cluster has appended the record. A single node that replays the log then follows the shared cuts.
+	InCluster bool `json:"cluster,omitempty"`
 	// Start is set in the first Orders that a leader appends. It is derived from the record's key.
 	Start bool `json:"-"`
 	// Waited says that the record ends a period in which the server was stopped or waiting, so that streams do not count as idle during that

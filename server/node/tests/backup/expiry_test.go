@@ -8,6 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/log/broker"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -123,4 +125,34 @@ func TestAReplayRepeatsTheLookupsOfAViewThatChangesWithTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+// In a cluster the passing of time closes windows only at the leader's cuts, so a single node must replay that log in the same way.
+func TestARestoreOfAClusterClosesIdleWindowsWhereTheClusterDid(t *testing.T) {
+	t.Parallel()
+	now, repo := clock.NewManual(fixture.NextHour()), fixture.NewRepo(t)
+	leader := fixture.StartWithRoles(t, node.Config{Log: broker.Options{Clock: now}})
+	c := leader.Connect(t)
+	fixture.BackUp(t, leader.Server, repo)
+	nodetest.Exec(t, c, "CREATE TABLE price (p int); INSERT INTO price VALUES (0)",
+		"CREATE TABLE s (ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1 second', idle_timeout = '1 minute')",
+		fmt.Sprintf(fixture.CreateFinal, "windows", "SELECT window_start FROM tumble(s, ts, '1 minute') GROUP BY 1"),
+		"CREATE MATERIALIZED VIEW priced AS SELECT window_start, p FROM windows JOIN lookup(price) ON true")
+	const raise, prices = "UPDATE price SET p = p + 1", "SELECT p FROM priced ORDER BY window_start"
+	closeWindow := func(c *pgx.Conn, n int) {
+		nodetest.Exec(t, c, "INSERT INTO s VALUES ("+fixture.Timestamptz(now.Now())+")", raise)
+		now.Advance(5 * time.Minute)
+		nodetest.Exec(t, c, raise, raise, raise)
+		nodetest.Eventually(t, c, "SELECT count(*) FROM priced", fmt.Sprint(n))
+	}
+	const windows = 5
+	for n := range windows {
+		closeWindow(c, n+1)
+	}
+	want, target := nodetest.Text(t, c, prices), mark(now)
+	nodetest.Exec(t, c, "CREATE TABLE later ()")
+	fixture.BackUp(t, leader.Server, repo)
+	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
+	nodetest.Expect(t, restored, prices, want)
+	closeWindow(restored, windows+1) // The copy appends no cuts, and must not wait for any.
 }
