@@ -19,7 +19,7 @@ const (
 	AccessExclusive
 )
 
-// These modes do not exist in PostgreSQL. They use the remaining bits of modes.
+// These modes do not exist in PostgreSQL. Their numbers follow those of PostgreSQL's modes, so that one bit set holds all.
 const (
 	// writeIntent is added to a row lock whose holder changes the row. It conflicts only with awaitWriters, which Tx.Peek requests in order to
 	// wait for writers but not for locking reads.

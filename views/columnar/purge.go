@@ -41,7 +41,7 @@ func liveRuns(runs []run, dead *roaring.Bitmap) (living []run) {
 }
 
 // Purge implements views.Store. It removes the bytes of deleted rows from the disk. To do so it flushes until all segments with dead rows are
-// rewritten, and then waits until no snapshot keeps the old files.
+// rewritten, and then waits until no snapshot keeps the old files. It leaves those segments of append-only views that still have live rows.
 func (s *Store) Purge(ctx context.Context) error {
 	err := s.Flush()
 	s.eachSegment(func(r *relation, g *segmentState) {

@@ -35,7 +35,7 @@ type walker struct {
 	state     readState
 	reverse   bool
 	knownGaps []*gap // the known gaps that overlap the iterator's bounds
-	// rest is the part of the bounds that has not been passed. It is updated only while there are gaps to find or to jump over.
+	// rest is the key range that the scan has yet to visit. It is updated only while the scan looks for, or jumps over, ranges of tombstones.
 	rest span
 	edge []byte // the buffer for the bound of rest that moves
 	// stepping says that Next or Prev reaches the first key of rest. Otherwise the iterator must seek there.

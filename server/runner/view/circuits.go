@@ -3,6 +3,7 @@ package view
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -169,12 +170,15 @@ func (k *Task) write(ctx context.Context, d delta.Delta, t *Step, b *viewstore.B
 // compute computes the circuit's state from all input rows, if the circuit is empty and the inputs can be read as of the end of the step.
 // It then emits v.pending. After such a computation, v.pending is the result minus the stored rows. After an ordinary step, it has any
 // output that was buffered during the step.
+//
+// fillCircuit computes the state together with the change of the stored rows. refill computes only the state, for a replayed step whose rows
+// are already stored.
 func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err error) {
 	v := k.v
 	if t.Version != nil {
 		v.awaitParts(t.Version.Value)
 	}
-	// A step that applies a definition (isDefinedIn) computes the state even in a replay. If its rows are already stored, refill writes none.
+	// The step that creates or replaces the view (isDefinedIn) computes the state even in a replay, where the inputs must be read as of the past.
 	switch {
 	case v.phase != empty:
 	case b != nil && (t.isReadable() || k.isDefinedIn(t)):
@@ -197,7 +201,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 
 // makeRoom evicts state to disk before the circuit is computed from its inputs, because that computation can evict only its own state.
 func (k *Task) makeRoom() {
-	k.Describe()
+	k.Describe() // This publishes the view's status, which shows it as being computed.
 	k.fitState(true)
 	for k.v.fillReason == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() {
 		if !k.o.Neighbours.EvictIdle() {
@@ -231,7 +235,8 @@ func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 }
 
 // emitPiece writes one of the deltas into which a step's output is divided, and passes it to the views that read this view, together with
-// the watermarks that belong to its rows. Any other queued output is held back until the step's last delta, for which last is true.
+// the watermarks that belong to its rows. Other queued output, such as the changes of expired buckets, is normally held back until
+// the step's last delta, for which last is true.
 func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *Step, b *viewstore.Batch) error {
 	if last {
 		// The last delta carries all remaining watermarks of the step.
@@ -243,11 +248,10 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 		count += piece.Weight(i)
 	}
 	runs := t.watermarkRuns.TakeFirst(k.v.rel.ID, count, false)
-	rest := t.output
-	// Queued rows of the view itself precede this delta, so they stay in t.output, and write flushes them first.
-	if rest[k.v.rel.ID].Len() > 0 {
-		rest = nil
-	} else {
+	// Earlier rows of the view itself cannot be held back, because they must precede this delta. write then flushes the whole queue first.
+	var heldBack changes.Deltas
+	if hasEarlierRows := t.output[k.v.rel.ID].Len() > 0; !hasEarlierRows {
+		heldBack = t.output
 		t.output = nil
 	}
 	t.addOutput(runs)
@@ -255,7 +259,7 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 		return err
 	}
 	err := k.flushOutput(t)
-	t.output = rest
+	t.output = heldBack
 	return err
 }
 
@@ -264,4 +268,16 @@ func (k *Task) emitPiece(ctx context.Context, piece delta.Delta, last bool, t *S
 func (k *Task) noteComputed(t *Step) {
 	k.changedAt, k.v.computedAt = t.To, t.To
 	k.o.UnsavedRecords.Add(k.v.stats.read.Load())
+}
+
+// losesInputRows reports whether the view has no incremental form and rows of its inputs expire in the step t. The view must then be
+// computed again in this step. If it waited for its next input instead, cluster members and replays could see the expiration at different
+// Positions.
+func (k *Task) losesInputRows(t *Step) bool {
+	return k.v.needsStepTo(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
+}
+
+// expiresInputs reports whether a step may expire rows of a view's inputs.
+func (t *Step) expiresInputs(v *view) bool {
+	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return slices.Contains(t.ExpiredInputs, id) })
 }

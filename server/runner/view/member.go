@@ -1,24 +1,19 @@
 package view
 
 import (
-	"errors"
 	"slices"
-	"time"
 
-	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
-	"github.com/miracledb/miracledb/sql/exec"
-	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// In a cluster, a view can stop or lose its state on one member alone. That member computes the view again only if the result is certain
-// to equal the rows of the other members. This file makes that decision (mayDiverge), and schedules the retries of stopped views
-// (retryLater).
+// This file decides whether computing a view again from its inputs would give the rows that it has now. In a cluster, a view can stop or
+// lose its state on one member alone, and that member may compute it again only if the result is certain to equal the other members' rows.
+//
+// dependsOnPast judges by the definitions alone, and so finds the views that are at risk. mayDiverge then checks whether input has really
+// been lost. mustStopLast keeps the views at risk running for as long as possible.
 
 // errDiverges stops a view whose rows, if computed again, might differ from those of the other members.
 var errDiverges = errs.New(errs.Unavailable, "its state is lost on this member, and computing it again could give other rows than the other members have: "+
@@ -33,7 +28,7 @@ func (v *view) dependsOnPast(snap *catalog.Snapshot) bool {
 	if v.rel.Staged() {
 		return false
 	}
-	if v.rel.DefinedByPast() {
+	if v.rel.DefinedByPast() { // An example is a view that closes windows or has a temporal join.
 		return true
 	}
 	isIncremental := v.program != nil && !v.isRecomputed()
@@ -43,7 +38,8 @@ func (v *view) dependsOnPast(snap *catalog.Snapshot) bool {
 	})
 }
 
-// keepsExpired reports whether the view keeps the results of rows that expire from an input.
+// keepsExpired reports whether the view keeps the results of rows that expire from an input. An append-only input never retracts them. A
+// downsampling input does, but a view that rolls its buckets up ignores those retractions (Keeps).
 func (v *view) keepsExpired(in *catalog.Relation) bool {
 	return in.Expires() && (in.OnlyAdds() || v.program.Keeps(in.ID))
 }
@@ -66,11 +62,12 @@ func (k *Task) mayDiverge(t *Step, from *viewstore.Reading) bool {
 		return false
 	}
 	if v.sharedFillAt == t.To {
-		// All members compute the view in this tick, because a definition has changed. They can differ only in a replay: the column store may
-		// then be ahead of the tick, and may have removed expired rows that the other members still read.
+		// All members compute the view in this tick, because a definition has changed. This member differs only if its stores are ahead of
+		// the tick, as in a replay, and input rows have expired (LacksInput), some of them after the tick, at which the others still read them.
 		return from.Ahead && v.program.LacksInput(from.Expiry) && slices.ContainsFunc(v.inputs, from.HasExpiredSince)
 	}
 	// This member computes the view alone, and gets the same rows as the others only if they follow from the input that is still stored.
+	// They do not if they depend on when events arrived, if input rows have expired, or if the expired buckets of an input count in them.
 	return v.hasFixedRows() || v.program.LacksInput(from.Expiry) || v.readsExpiringTier(k.catalog)
 }
 
@@ -87,57 +84,4 @@ func (v *view) readsExpiringTier(snap *catalog.Snapshot) bool {
 		in, ok := snap.ByID(id)
 		return ok && !in.OnlyAdds() && in.Expires() && v.program.Keeps(id)
 	})
-}
-
-// A view that has stopped for a temporary cause is retried after a pause that doubles from firstRetry to lastRetry. If it ran out of memory
-// or time, the pause is also at least retryShare times as long as the failed step took, because each attempt takes memory and time away
-// from the other views.
-const (
-	firstRetry, lastRetry = 2 * time.Second, 10 * time.Minute
-	retryShare            = 10
-)
-
-// retry holds the time of the latest attempt that was scheduled to restart a stopped view, and the backoff between attempts.
-type retry struct {
-	at      time.Time
-	backoff clock.Backoff
-}
-
-// retryLater schedules an attempt to compute a stopped view again, if the cause of the stop may pass. These causes may pass:
-//   - A cluster member has run out of memory or time.
-//   - A recursive query has met a cycle in the data, which may be deleted again.
-//   - The state that was evicted to disk is damaged. The attempt does not use that state.
-//
-// A view with a temporal join or with emit = 'on_window_close' is retried only for the last cause.
-func (k *Task) retryLater(cause error) {
-	v := k.v
-	isLocal := k.o.Replicated && (exec.OutOfMemory(cause) || errors.Is(cause, watchdog.ErrBlocking))
-	mayBeTemporary := (isLocal || ivm.IsRunaway(cause)) && !v.rel.Final && !v.rel.Temporal
-	if !mayBeTemporary && !errors.Is(cause, lsm.ErrUnusable) {
-		return
-	}
-	now := k.o.Clock.Now()
-	// The backoff starts over at the first stop, and if the last scheduled attempt was long ago.
-	if now.Sub(k.retry.at) > lastRetry {
-		k.retry.backoff = clock.Backoff{First: firstRetry, Longest: lastRetry}
-	}
-	pause := k.retry.backoff.Next()
-	if isLocal {
-		pause = max(pause, retryShare*v.stats.lastStepTime)
-	}
-	v.isRetryScheduled, k.retry.at = true, now.Add(pause)
-}
-
-func (k *Task) isRetryDue(now time.Time) bool { return k.v.isRetryScheduled && !now.Before(k.retry.at) }
-
-// losesInputRows reports whether the view has no incremental form and rows of its inputs expire in the step t. The view must then be
-// computed again in this step. If it waited for its next input instead, cluster members and replays could see the expiration at different
-// Positions.
-func (k *Task) losesInputRows(t *Step) bool {
-	return k.v.needsStepTo(t.To) && k.v.isRecomputed() && t.expiresInputs(k.v)
-}
-
-// expiresInputs reports whether a step may expire rows of a view's inputs.
-func (t *Step) expiresInputs(v *view) bool {
-	return slices.ContainsFunc(v.inputs, func(id delta.RelationID) bool { return slices.Contains(t.ExpiredInputs, id) })
 }
