@@ -17,7 +17,8 @@ import (
 )
 
 // aggregateCompiler compiles one Aggregate in three parts: the columns that compute the arguments, the calls of the op.Aggregate, and the expressions
-// that turn the results of those calls into the plan's columns. For example, avg becomes a sum, a count and a division.
+// that turn the results of those calls into the plan's columns. For example, avg becomes a sum, a count and a division. An aggregate without an
+// incremental form, such as string_agg, becomes a call of kind op.Fold, which is computed from the stored rows of its group (fold.go).
 type aggregateCompiler struct {
 	c    *compiler
 	in   *nodeOutput

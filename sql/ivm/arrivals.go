@@ -24,7 +24,8 @@ type Arrivals struct {
 	Parts []*catalog.Relation
 }
 
-// Arrived returns the relation that has the rows that all shards have computed for one append-only sub-query (part). It is in no catalog.
+// Arrived returns the relation that has the rows that all shards have computed for one append-only sub-query (part). It is in no catalog, and
+// its id is the part's id with arrivedBit set.
 func Arrived(part *catalog.Relation) *catalog.Relation {
 	return &catalog.Relation{ID: part.ID | arrivedBit, Name: "partial results", Kind: catalog.MaterializedView, Columns: part.Columns,
 		AppendOnly: true, Interleaved: true, EventTimes: part.EventTimes}
@@ -78,7 +79,8 @@ func (a *Arrivals) unpack(changes delta.Delta) (map[delta.RelationID]delta.Delta
 	return deltas, nil
 }
 
-// withArrived makes a backfill read the shards' rows from the table of partial results, and gives their watermarks to the view.
+// withArrived makes a backfill read the shards' rows from the table of partial results. It records the watermarks in that table as the latest
+// that each part has reported (eventStream.announced).
 func (t *timedCircuit) withArrived(read circuit.Source) circuit.Source {
 	if t.arrivals == nil {
 		return read

@@ -14,6 +14,10 @@ import (
 // This file compiles the aggregates and session windows of final views (emit = 'on_window_close'). A group closes when the frontier (the
 // watermark inside the plan) of one of its window columns has passed it, and op.Closing then emits the group once. The deriver's methods
 // decide which groups can close, and the compiler's methods connect the operators to the view's watermarks.
+//
+// A session window takes two plan nodes. A Window node assigns each row to its session (sessionsOf), and emits a session's rows together if a
+// watermark closes the session (closesSessions). An Aggregate above it then needs no watermark of its own if each of its groups lies within one
+// session (groupsSessions). In the simplest such case, each group is exactly one session (overWholeSessions).
 
 // onClose ends the description (label) of an operator that waits for the watermark.
 const onClose = ", on window close"
@@ -126,6 +130,7 @@ func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggreg
 		window := &op.Window{Buckets: op.NewBuckets(a, slices.Index(set, key)), Watermark: &g.Watermark, Open: identityTime}
 		closing.Windows = append(closing.Windows, window)
 		seen[name] = true
+		// The view now waits for the inputs of the frontier g, and takes a step whenever the passing of time alone would close a window.
 		w.awaitSources(g, map[*frontierValue]bool{})
 		w.addDueCheck(g, window.Due)
 		// w.waits lets CREATE OR REPLACE check that a new query closes its windows at the same watermarks (waits.go).
@@ -183,8 +188,8 @@ func (d *deriver) endsOfSessions(n *plan.Aggregate) (times eventTimes) {
 	return times
 }
 
-// sessions compiles the node that assigns rows to session windows. need is the set of output columns that the caller reads. The caller may
-// ask for one column beyond the node's own, which then has the time of each session's last event: see sessionsWithEnd.
+// sessions compiles the Window node that assigns rows to session windows. need is the set of output columns that the caller reads. The node has
+// the columns of its input, and then the session's start. need may include one further column, for the time of the session's last event.
 func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, error) {
 	call, width := sessionsOf(n), len(n.Input.Columns())
 	kept, _ := sidesOf(need, width)
@@ -221,7 +226,8 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, err
 	if sessions, err = op.NewSessions(s.schema, spec); err != nil {
 		return nil, err
 	}
-	// The output has the kept input columns, then the session's start (the node's column width), and then its last time if that is needed.
+	// The operator emits the kept input columns, then the session's start, and then the time of its last event if that is needed. columnIndex maps
+	// the node's columns to these positions. In the node, the start has the index width, and the last time has the index width+1.
 	out := &nodeOutput{columnIndex: map[int]int{width: len(kept)}, schema: sessions.Schema()}
 	out.appendColumns(s, sortedColumns(kept), 0)
 	out.types = append(out.types, call.Typ)

@@ -21,6 +21,9 @@ import (
 // own operators to the graph, and returns a nodeOutput, which describes the wire (the operator's output) that has the node's rows. The parameter
 // need is the set of the node's columns that its parent reads; other columns are not computed. Operators get labels, which describe them and
 // make up the plan's hash, so a changed label invalidates existing checkpoints.
+//
+// c.derived derives the properties of each node, such as its unique key, and decides which operator a node needs (properties.go). The columns of a
+// wire may differ from those of its node, so nodeOutput.columnIndex maps the node's columns to the wire's, and remap does so for an expression.
 
 // compile adds the operators of a plan node to the graph. need is the set of the node's columns that the caller reads.
 func (c *compiler) compile(n plan.Node, need map[int]bool) (s *nodeOutput, err error) {

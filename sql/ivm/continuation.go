@@ -192,6 +192,7 @@ func (p *Program) Continues(old *Program, columns int) error {
 	case was.shape == groupedRows && was.filtered:
 		return fmt.Errorf("the groups that its HAVING leaves out have no stored row, and would be lost")
 	case was.shape == finalRows && is.shape == finalRows && canReplay:
+		// The replay discards the rows that the old view has emitted, so both queries must emit their rows at the same watermarks (waits.go).
 		if !p.timed.finalWatermarks.hasWaitsOf(old.timed.finalWatermarks) {
 			return fmt.Errorf("the new query has other windows, or its rows wait for other events")
 		}
@@ -200,8 +201,8 @@ func (p *Program) Continues(old *Program, columns int) error {
 			// old view has already emitted, and drop it.
 			return fmt.Errorf("its rows wait for partners, and the new query reads other streams")
 		}
-	// The next three cases are for final rows that cannot be replayed in that way. hasSequence says that an operator holds single rows until the
-	// watermark has passed them.
+	// The next three cases refuse final rows that cannot be replayed in that way. In the first, an operator holds single rows until the watermark
+	// has passed them (hasSequence). In the second, the old view has a lookup() join. In the third, the new view does not show its windows.
 	case was.shape == finalRows && (old.timed.hasSequence || p.timed.hasSequence):
 		return fmt.Errorf("they do not tell which events were late, or still wait for the watermark or for a partner")
 	case was.shape == finalRows && len(old.timed.lookupStreams) > 0:

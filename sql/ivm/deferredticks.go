@@ -8,9 +8,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A stream falls behind the others while a large append is applied to it in the background. The StreamTracker then hands that
-// stream to a separate tracker, which processes the stream's ticks in the background too. Meanwhile the stream's entry in Streams is a
-// placeholder, and reading it blocks until the background tracker has filled it in.
+// A StreamTracker (streams.go) follows the event time of each stream that has a watermark, and publishes it after each tick in a list, Streams.
+// A stream falls behind the others while a large append is applied to it in the background. The StreamTracker then hands that stream to a
+// separate tracker, which processes the stream's ticks in the background too. Meanwhile the stream's entry in Streams is a placeholder, and
+// reading it blocks until the background tracker has filled it in.
 
 // deferredStream is a stream that a separate StreamTracker follows in the background. progress is the stream's placeholder in Streams, which
 // the stream's latest DeferredTick fills in.

@@ -12,11 +12,16 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file computes how far the event time of one input has advanced, from which its watermark follows. Two clocks are involved: event times
-// come from the rows, and the log's time (now, activeAt) is the commit time of appends. No wall clock is read, so a replay gives the same
-// watermarks. The partition timeout is the stream's idle_timeout: a partition without rows for that long is silent, and stops holding the watermark
-// back. A view's watermarkTracker (watermark.go) and the StreamTracker (streams.go) drive each eventStream: observeAppend reads the rows of
-// an append, commit applies the append, and advance lets time pass.
+// This file computes the event time that one input of a view has reached. The input's watermark is that time minus the stream's delay. Two clocks
+// are involved: event times come from the rows, and the log's time (now, activeAt) is the commit time of appends. No wall clock is read, so a
+// replay gives the same watermarks.
+//
+// A partition is silent once it has had no rows for the partition timeout, and then stops holding the watermark back. The whole stream is idle
+// once it has had no rows for its idle_timeout, if that option is set, and its event time then advances with the log's time.
+//
+// A view's watermarkTracker (watermark.go) and the StreamTracker (streams.go) drive each eventStream: observeAppend reads the rows of an append,
+// commit applies the append, and advance lets time pass. advance stores the results of silentTimeAt and reachedAt, which only predict. A backfill
+// calls observeStored for the stored rows instead, and ends with initProgress.
 
 const (
 	// defaultMaxFuture is how far an event's time may be ahead of its commit and still move the watermark. Without a bound one wrong
@@ -99,7 +104,7 @@ type eventStream struct {
 	// isView says that the input is a view, which reports its own watermark. announced is the latest watermark that it has reported.
 	isView    bool
 	announced int64
-	// isSharded says that the stream is sharded. The field reached then moves only by an Announcement, which covers all shards.
+	// isSharded says that the stream is sharded. The field reached then moves only when the log announces an event time for all shards (Announcement).
 	isSharded bool
 	// readsLate says that the view's query reads this input through late_rows().
 	readsLate bool
@@ -239,7 +244,8 @@ func (s *eventStream) partition(index int32) *timeProgress {
 	return &s.partitions[index]
 }
 
-// minPartitionTime returns the event time that all partitions will have reached at the log's time now, if no more rows arrive.
+// minPartitionTime returns the event time that all partitions will have reached at the log's time now, if no more rows arrive. It is what
+// reachedAt uses for a stream that is not idle.
 func (s *eventStream) minPartitionTime(now int64) int64 {
 	if s.isSharded {
 		return s.reached
@@ -261,10 +267,12 @@ func (s *eventStream) minPartitionTime(now int64) int64 {
 
 // reachedAt returns the event time that the stream will have reached at the log's time now, if no more rows arrive.
 func (s *eventStream) reachedAt(now int64) int64 {
-	// The event time of an idle stream advances from its newest event by as much as the log's time has since the last activity.
+	// The event time of an idle stream is its newest event time plus the log's time that has passed since its last activity. An open Kafka
+	// transaction caps that advance. The rule does not apply to a sharded stream, which only an Announcement moves, or to a stream without events.
 	if s.isIdle(now) && !s.isSharded && s.overall.newest != op.Before {
 		return max(s.reached, min(s.overall.newest+now-s.overall.activeAt, s.minOpenTxnTime(now)))
 	}
+	// inferredTimeAt is op.Before unless the input has never had a row, and takes its event time from the view's other streams (silent.go).
 	return max(s.minPartitionTime(now), s.inferredTimeAt(now))
 }
 
@@ -293,8 +301,8 @@ func (s *eventStream) inMicros(time int64) int64 {
 	return min(time, op.Never/s.unit) * s.unit
 }
 
-// observeAppend reads the event times of the rows that a describes, and returns the number of rows behind watermark. A row that is more than
-// max_future ahead of its commit does not end the silence of its partition, which could otherwise hold the watermark back for years.
+// observeAppend collects the newest event time of an append for commit, and returns the number of its rows that are behind watermark. A row that is
+// more than max_future ahead of its commit does not end the silence of its partition, which could otherwise hold the watermark back for years.
 func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
 	times := s.rows.Rows.Column(s.column)
 	plausible := a.Time.UnixMicro() + s.rules.maxFuture
@@ -386,10 +394,10 @@ func (s *eventStream) reachedAfterBackfill(streams Streams, now int64) int64 {
 	return begun.minPartitionTime(now)
 }
 
-// initProgress ends a backfill, after observeStored has read all rows. It copies the progress of the stream's partitions from streams. That
-// progress may be marked incomplete, and a stored event may then be newer. A silent partition counts as having reached such an event's time,
-// at the latest after its idle timeout. The event time that older views have reached is not copied, so a new view waits for a partition
-// whose rows are already late in those views.
+// initProgress ends a backfill, after observeStored has read all rows. It copies the progress of the stream's partitions from streams, which the
+// StreamTracker has recorded. If that record is marked incomplete, a stored event may be newer than it says. Silent partitions then count as
+// having reached that event's time, at the latest after the partition timeout. The event time that older views have reached is not copied, so a
+// new view waits for a partition whose rows are already late in those views.
 func (s *eventStream) initProgress(streams Streams, now int64) {
 	stored := s.silentTime
 	for _, t := range s.futureTimes {

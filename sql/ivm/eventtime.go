@@ -153,7 +153,8 @@ func (t *eventTimes) withLooseFrontiers() eventTimes {
 	return out
 }
 
-// closedBy returns the event times of groups that are emitted as soon as one of the given columns falls behind its watermark.
+// closedBy returns the event times of groups that are emitted as soon as one of the given columns falls behind its watermark. A closed window
+// drops the rows that fall behind, so those watermarks are no longer loose.
 func (t *eventTimes) closedBy(columns []int) eventTimes {
 	out := eventTimes{columns: map[int]eventTime{}, bases: slices.Clone(t.bases)}
 	for _, column := range columns {
@@ -197,8 +198,8 @@ func computedFrom(e, part expr.Expr) bool {
 	return len(columnsOf(nil, rest)) == 0
 }
 
-// awaiting returns the event times after an operator that may delay a row, as a join does while the row waits for partners. The delay ends at
-// the latest when the watermark given as other passes the row's value of the expression e.
+// awaiting returns the event times after an operator that may delay a row, as a join does while the row waits for partners. The parameter other
+// is the watermark that ends the delay: a row is emitted at the latest when that watermark passes the row's value of the expression e.
 func (t *eventTimes) awaiting(n plan.Node, e expr.Expr, other *frontier) eventTimes {
 	out := t.withLooseFrontiers()
 	awaited, ok := t.find(n, e)
@@ -248,7 +249,8 @@ func unionEventTimes(n *plan.SetOperation, l, r *eventTimes) (out eventTimes) {
 }
 
 // joinedTimes returns the event times of a join whose sides have the properties l and r. A row of one side can be emitted for as long as the
-// other side may bring a partner, so each side's watermarks also depend on the other side's.
+// other side may bring a partner, so each side's watermarks also depend on the other side's. bounds has an element for each side. It says that
+// every partner has otherTime <= ownTime + slack, and is nil if the join's condition sets no such bound.
 func joinedTimes(n *plan.Join, l, r *properties, bounds [2]*joinBound) eventTimes {
 	inputs, sides := n.Inputs(), [2]*properties{l, r}
 	var times [2]eventTimes

@@ -16,13 +16,15 @@ import (
 )
 
 // An append-only view may fail on an event, as in a division by zero. The event cannot be updated, so the view waits for the user to
-// correct its query, unless it skips failing rows or is one shard's part of a larger view (see Moment.AwaitsCorrection). This file keeps
-// what the corrected query needs in order to compute the missing rows (resume.go).
+// correct its query, unless it skips failing rows or is one shard's part of a larger view (see Moment.AwaitsCorrection). The corrected query
+// replays the stored events (resume.go), and this file records what it needs in order to compute the missing rows.
 //
-// The failing event holds the view's watermark back, which keeps the event's window open in this view and in the views that read it. Where
-// rows do not wait for that watermark, the view remembers the ids of the events that have produced no rows yet. If only the view's last
-// expressions fail, on a computed row (a result) such as a closed window, the view remembers that result's id, since nothing else depends
-// on it.
+// The failing event holds the view's watermark back (holdAt), which keeps the event's window open in this view and in the views that read it.
+// Where rows do not wait for that watermark, the view records the ids of the events that have produced no rows yet. If only the view's last
+// expressions fail, on a computed row (a result) such as a closed window, the view records that result's id, since nothing else depends on it.
+//
+// stepGraph intercepts each fault, which is an operator's report of a failing row. It identifies the event with findFailed if the operators keep
+// no state for events, and with noteFault otherwise. Both count ids with noteFailed. noteEvents runs at compile time, and decides among these cases.
 
 // EventID is a hash that identifies an input event, or a computed row, on which a view's query has failed. Equal rows of a view have the same
 // id. Failures that no corrected query can repair are counted under the zero EventID.
@@ -106,9 +108,10 @@ func (t *timedCircuit) noteFault(f processors.Fault) {
 	}
 	held := t.finalWatermarks.holdAt(in)
 	switch {
-	// No id is needed in this case, because the corrected query replays all events before it emits this event's result.
+	// No id is needed if the event's result is still to be emitted, because the corrected query replays the event first. That is so if all events
+	// wait for the watermark, which is now held. It is also so in a tumbling window, because stepGraph has ignored the events of closed windows.
 	case held && t.delaysAllEvents, t.isTumblingAggregate && in.Relation != 0:
-	// The relation must be scanned only once, because a second scan might already have produced rows from the event.
+	// Outside a replay (replayEnd is nil), the id is recorded. That needs a single scan, because a second one might have produced rows from the event.
 	case held && t.scanCounts[in.Relation] == 1 && t.finalWatermarks.replayEnd == nil:
 		i := slices.IndexFunc(t.eventInputs, func(rel *catalog.Relation) bool { return rel.ID == in.Relation })
 		t.noteFailed(idOf(t.eventInputs[i], in.Rows, in.Index), 1)
@@ -221,6 +224,7 @@ func (t *timedCircuit) noteEvents(node plan.Node, top *properties, o Options) {
 	t.isRowByRow, t.delaysAllEvents = top.rowByRow, top.delaysAllEvents
 	t.correctable = o.Semantics >= catalog.WatermarkSemantics && top.appendOnly() && o.Arrivals == nil
 	if c := t.watermarks; c != nil {
+		// A view that can be corrected stores how much input it has read. A final view also stores where late rows arrived, which a replay needs.
 		c.keepsProgress, c.recordsLatePoints = t.correctable, t.correctable && o.Final
 	}
 }

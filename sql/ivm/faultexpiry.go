@@ -25,7 +25,7 @@ func (p *Program) FindResultOperators(hasResults func(delta.RelationID) bool) ma
 // all of those rows have expired. It is later than now if the view has time buckets in the future.
 func (p *Program) DateResults(now time.Time) int64 {
 	t, date := p.timed.tier, now.UnixMicro()
-	// The date moves ahead, twice as far each time, until the view has no later bucket.
+	// t is nil unless the view has time buckets that can expire. The date moves ahead, twice as far each time, until the view has no later bucket.
 	for lead := time.Second; t != nil && lead < maxBucketLead; lead *= 2 {
 		if !t.buckets.Has(t.bucketAt(date)+1, op.Never) {
 			break

@@ -34,6 +34,8 @@ func (d *deriver) closesMatches(n *plan.Match) bool {
 	return d.mayAwaitWatermark() && d.whyMatchRetracts(n) == ""
 }
 
+// match derives the properties of a MATCH_RECOGNIZE, and warns if its state can grow without bound. in.growsWith is the stream with which the
+// input keeps growing, or nil.
 func (d *deriver) match(n *plan.Match) properties {
 	in := d.propertiesOf(n.Input)
 	p := properties{awaitedWatermark: in.awaitedWatermark, growsWith: in.growsWith, uniqueness: uniquenessOfMatches(n, in)}
@@ -141,6 +143,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
 			env := expr.InZone(zone)
+			// p.Drop is the number of leading rows that the search has finished, and p.Wake is the watermark after which it must be called again.
 			p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
 			// After a data error, the rows that the search has finished are dropped, one row is reported as a fault, and the search goes on.
 			for p.canSkipRow(err) {

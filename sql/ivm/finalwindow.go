@@ -15,11 +15,14 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// This file compiles the window functions (OVER) of a final view (emit = 'on_window_close'), which emits each row once. An op.Sequence
-// holds the rows until the watermark has passed them, and then gives each partition a turn with its rows in time order (sequence.go). In a
-// turn, windowMachine emits the rows whose frames are complete, and drops the rows that no later frame reaches. Running functions, such as
-// a running total, keep their state in the carry, which is a few values that a partition keeps between turns. The row executor computes the
-// other, "framed" functions.
+// This file compiles the window functions (OVER) of a final view (emit = 'on_window_close'), which emits each row once. deriver.finalWindow
+// decides what the rows wait for, and compileFinalWindow builds the operator. That op.Sequence holds the rows until the watermark has passed
+// them, and then gives each partition a turn with its rows in time order (sequence.go).
+//
+// A turn is one call of windowMachine.run. It finds the rows whose frames are complete (countReady), computes their results, and emits them.
+// Running functions, such as a running total, keep their state in the carry, which is a few values that a partition keeps between turns
+// (computeRunning). The row executor computes the other, "framed" functions (computeFramed). Last, forget sets partition.Drop, the number of
+// leading rows that no later frame reaches, and partition.Wake, the watermark after which the partition needs a turn even without new rows.
 
 // finalWindow describes how the window functions with one OVER clause wait for the watermark, so that each result is emitted once.
 type finalWindow struct {
@@ -187,6 +190,7 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	if w.following > 0 || w.followingRows > 0 {
 		q.waitsFor = fmt.Sprint("following ", w.following, w.followingRows)
 	}
+	// eventLifetime is how long, in event time, a row can affect other rows. A frame that is unbounded or counted in rows sets no limit to that.
 	q.eventLifetime = addSaturating(w.preceding, w.following)
 	if w.precedingRows > 0 || w.followingRows > 0 || w.unboundedFunc != "" {
 		q.eventLifetime = op.Never

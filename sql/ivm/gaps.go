@@ -8,27 +8,31 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 )
 
-// An append-only view that has lost its state rebuilds it by replaying the stored events up to its saved Progress (resume.go). That cannot
-// always reproduce the former state, for example because events have expired. That is a gap. This file detects gaps, which the view then
-// shows as warnings.
+// An append-only view that has lost its state rebuilds it by replaying the stored events (resume.go). The view's stored Progress (r.stored) says
+// how many events it had read, and under which watermarks. Events that were appended after that point are called missed. The replay cannot always
+// reproduce the former state, for example because events have expired. That is a gap. This file detects gaps, which the view then shows as warnings.
+//
+// There are two warnings: history.resumedAt says that missed events may be absent or wrongly counted, and history.inexactChanges says that the
+// rebuilt state may differ from the lost one.
 
 // noteGaps gives the view a warning if its rows may differ from those of a view that has never lost its state. Such rows are never corrected,
 // so the warning is stored with the view's Progress. If r.IfInexact is set, noteGaps returns that error for an inexact replay instead.
 func (r *resumer) noteGaps() error {
 	t, h := r.timed, newHistory(r.timed.program)
 	h.keys, h.floors = nil, nil // The history is used here only for its warnings, resumedAt and inexactChanges. It keeps no rows.
+	// The earlier warnings remain, unless the view has never had a row (r.Empty).
 	if !r.Empty {
 		h.resumedAt, h.inexactChanges = r.stored.resumedAt, r.stored.inexactChanges
 	}
-	// Setting h.resumedAt gives the warning that rows from the time of the stop may be missing or wrong. That is so if some of them have
-	// expired (r.Lost), may have been late, or are joined with a lookup() table that may have changed since.
+	// The first warning applies if missed events have expired (r.Lost), or may have been late. It also applies if the view had stopped
+	// (r.Interrupted) and joins missed events with a lookup() table, which may have changed since.
 	mayBeLate, err := r.mayHaveMissedLateRows()
 	missedLookups := r.Interrupted && r.hasMissed() && len(t.lookupStreams) > 0
 	if r.Lost || mayBeLate || missedLookups {
 		h.resumedAt = r.now
 	}
-	// lacksFailed says that the old query had failed on rows that the replay has not found, or that it has left no record of them.
-	// looksUpAgain says that the replay may have joined old events with the current rows of a lookup() table.
+	// r.Failing says that the old query had failed on some rows. lacksFailed says that the replay has not found them all, or that the old query has
+	// left no record of them. looksUpAgain says that the replay may have joined old events with the current rows of a lookup() table.
 	wasHeld := slices.ContainsFunc(r.stored.streams, func(s *eventStream) bool { return s.earliestFailure != op.Never })
 	recordedNoFailure := len(r.Failed) == 0 && !wasHeld
 	lacksFailed := r.Failing && (len(r.pendingFailures) > 0 || recordedNoFailure)
@@ -37,9 +41,11 @@ func (r *resumer) noteGaps() error {
 	// That matters if an event can affect other rows after its own window has closed.
 	dependsOnLate := t.finalWatermarks != nil && (t.eventLifetime > 0 || r.watermarks.hasSessions())
 	countsLate := dependsOnLate && r.stored.lateRows > 0 && r.stored.end.number == 0
-	// A repaired row is behind this view's watermark, so a view that closes its windows by that watermark may drop the row as late.
+	// If the replay has emitted a row on which the old query failed, that row is behind this view's watermark. Another view that closes its windows
+	// by that watermark (r.IsAwaited) may drop the row as late.
 	isLateForReader := r.hasEmittedLate && r.IsAwaited
 	isInexact := lacksFailed || looksUpAgain || countsLate || isLateForReader || r.lacksOpenRows()
+	// If only some records of late rows were lost (r.lacksLatePoints), the replay may be inexact. That suffices for the error, but gives no warning.
 	mayCountLate := dependsOnLate && r.lacksLatePoints
 	if r.IfInexact != nil && (isInexact || mayCountLate) {
 		return r.IfInexact
@@ -61,14 +67,14 @@ func (r *resumer) mayHaveMissedLateRows() (may bool, _ error) {
 			if !r.Interrupted || r.timed.finalWatermarks == nil || r.Missed[in.id] == 0 || s.relation.Final {
 				continue
 			}
-			// A stream's event time can be ahead of its newest event only through an idle_timeout, an input view or other shards. Without those,
-			// the search starts from the event time that the view had stored when it stopped.
+			// newest estimates the stream's event time before the first missed row. An idle_timeout, an input view or other shards can move that time
+			// without a row of the stream, so the current value is used in those cases. Otherwise the value that the view had stored is used.
 			newest := s.reached
 			if i := r.stored.end.find(s); i >= 0 && !s.isView && !s.isSharded && s.rules.streamTimeout == 0 {
 				newest = max(r.stored.streams[i].overall.newest, r.stored.streams[i].reached)
 			}
 			err := r.eachRecord(in.id, []int{s.column}, func(rec arrow.Record, first int) {
-				// Only the missed rows, which follow the covered ones, are tested. Each is compared with the watermark that the rows before it give.
+				// The first coveredRows rows were read before the stop. Each later row is compared with the watermark that the rows before it give.
 				for i := max(r.coveredRows(in)-first, 0); i < int(rec.NumRows()); i++ {
 					if time := op.TimeAt(rec.Column(0), i); time != op.Never {
 						may = may || time < subSaturating(newest, s.delay)
@@ -99,6 +105,8 @@ func (r *resumer) lacksOpenRows() bool {
 	if r.timed.eventLifetime == op.Never || r.watermarks.hasSessions() { // An open session may have begun at any time.
 		return true
 	}
+	// An expired event can affect rows up to eventLifetime later. It may still matter if a window of that later time is open, or if a stored
+	// watermark has not passed that time.
 	expired = addSaturating(expired, r.timed.eventLifetime)
 	return r.watermarks.awaitsTime(expired, currentWatermark) || slices.ContainsFunc(r.watermarks.streams, func(s *eventStream) bool { return expired >= r.watermarkOf(s) })
 }

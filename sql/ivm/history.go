@@ -19,10 +19,15 @@ import (
 )
 
 // This file preserves a view's stored rows when the view is computed again after some of its input has expired. The type history has the rows
-// that are kept. The file's functions have three jobs:
-//   - Before the backfill, Continue, Keep and FinishKeeping select the stored rows that cannot be computed again.
-//   - In each later step, mergeWithHistory merges the output of the operators (the graph) into those rows.
-//   - If the view's own time buckets expire under a retention (such a view is a tier), retractions and forget remove the kept rows too.
+// that are kept. The view's shape (continuation.go) decides how they are kept. With groupedRows, history copies the row of each group that lacks
+// input. With finalRows (closed windows) and eventRows (single events), rows never change, so all of them stay in the view and none is copied.
+//
+// The file's functions have three jobs:
+//   - Before the backfill (Fill), Continue, Keep and FinishKeeping select the stored rows that cannot be computed again.
+//   - In each later step, mergeWithHistory merges the output of the operators (the graph) into those rows, through mergeAll and merge.
+//   - If the view's own time buckets expire under a retention (such a view is a tier), retractions and retractPart retract their kept rows from
+//     the view. Those rows are then called hidden: retractHidden still supplies them to the backfill of a view over this one, until forget
+//     deletes them.
 //
 // op.Before is earlier than every time. op.Never is later than every time, and also stands for a NULL or unknown time.
 
@@ -49,8 +54,8 @@ type history struct {
 	// so that a group's old and new row are merged together. heldBytes is their size.
 	held      []processors.Batch
 	heldBytes limit.Bytes
-	// floors is for a view with emit = 'on_window_close' that an earlier release has left without a stored Progress. It has the greatest
-	// stored value of each window column. A computed row is new only if it exceeds one of these values. Other rows were emitted before.
+	// floors is for a view with emit = 'on_window_close' for which an earlier release has not stored how much input it had read (Progress). It has the
+	// greatest stored value of each window column. A computed row is new only if it exceeds one of these values. Other rows were emitted before.
 	floors []int64
 	// resumedAt is the log's time when the view resumed after a stop, or 0 if it has missed nothing. inexactChanges counts the changes that could not be
 	// applied exactly to stored rows.
@@ -124,15 +129,15 @@ func (p *Program) findExpiredInScan(s *plan.Scan, column int, expiry Expiry) (ne
 		return op.Before, false
 	case s.Relation.OnlyAdds():
 		return expiry(s.Relation, column)
-	// Rows that expire from an input view which this view does not keep (k == nil) have arrived as deletes, so they are not missing.
-	// If this view keeps them but that view is not running with time buckets (k.finer == nil), the lost rows may have had any time.
+	// The input is a view. k is nil unless its expired rows still count in this view's time buckets. Without k, those rows have arrived as deletes,
+	// so they are not missing. k.finer is the input's circuit. If the input is not running with time buckets, the lost rows may have had any time.
 	case k == nil:
 		return op.Before, false
 	case k.finer == nil:
 		return op.Never, true
 	}
-	// The input is a view with a retention. Its state still has the more recent of its expired time buckets, and TakeHidden supplies those
-	// to the backfill, so only the older buckets are lost.
+	// The input's state still has the more recent of its expired time buckets, and TakeHidden supplies those to the backfill. Only the buckets before
+	// forgottenBefore are lost. If the input has a history of its own, all its expired buckets, which are those before its horizon, count as lost.
 	before := k.finer.tier.forgottenBefore
 	if k.finer.history != nil {
 		before = k.finer.tier.horizon

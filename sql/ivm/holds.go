@@ -9,13 +9,14 @@ import (
 
 // A stream's watermark follows the partition whose event time is furthest behind, but ignores a partition that has been silent for a
 // timeout. Such a partition counts as being at eventStream.silentTime, which is taken from samples of the whole stream's earlier progress.
-// This file keeps that rule from making punctual events late, in three cases:
+// The timeout counts from activeAt, and is measured in the log's time, which is the commit time of appends. This file keeps that rule from
+// making punctual events late, in three cases:
 //
-//   - An open Kafka transaction has yet to commit its records, so its partition only looks silent.
-//   - The server has not accepted records for a while, so all partitions look silent. Flink's FLIP-471 discounts such times too.
-//   - A producer with a wrong clock has sent a time in the future, which the silent partitions would take over.
+//   - An open Kafka transaction has yet to commit its records, so its partition only looks silent (noteTxn).
+//   - The server has not accepted records for a while, so all partitions look silent (discountOutage). Flink's FLIP-471 discounts such times too.
+//   - A producer with a wrong clock has sent a time in the future, which the silent partitions would take over (forgetWrongClock).
 //
-// Views of earlier releases (isLegacy) have none of these corrections, because their replay must give the same rows as before.
+// Streams of earlier releases (streamRules.isLegacy) have none of these corrections, because their replay must give the same rows as before.
 
 const (
 	// maxTxnHold bounds how long after its last write an open Kafka transaction holds back the event time of its partition. Without a bound,

@@ -13,8 +13,8 @@ import (
 )
 
 // This file compiles joins of two streams that are bounded in event time, by equal windows or by a condition such as b.ts BETWEEN a.ts AND
-// a.ts + interval '1 minute'. In a final view (emit = 'on_window_close'), the watermark then shows when a row has met all its partners.
-// The join can forget the row at that point, and an outer join can emit it as unmatched.
+// a.ts + interval '1 minute'. joinBounds finds those bounds. In a final view (emit = 'on_window_close'), the watermark then shows when a row has
+// met all its partners. The join can forget the row at that point (wrapExpiringJoin), and an outer join can emit it as unmatched (waitingJoin).
 //
 // A frontier is the watermark of an expression inside the plan. It is strict if only late events fall behind it. A view from before
 // catalog.StreamSemantics (a legacy view) has no frontiers, and uses the watermarks of the streams that it scans.

@@ -16,10 +16,14 @@ import (
 
 // When rows expire from a relation, a view that groups them into time buckets keeps their contribution. This file handles the case in which
 // that relation is itself a tier: a view of time buckets with a retention. For example, daily totals (the coarser tier) must not shrink
-// when the hourly totals that they sum (the finer tier) expire.
+// when the hourly totals that they sum (the finer tier) expire. A tier's horizon is its earliest bucket that has not expired.
 //
 // The finer tier deletes an expired bucket from its result, but may keep it in its state, where it is called hidden. It reports the changes
 // of its hidden rows as a second delta (ExpiredOf). An expiring row is an insertion there, which cancels the delete for the coarser tier.
+//
+// keptInputs finds the inputs to which this applies, at compile time. In each step, withExpired adds the second delta to the first. For a
+// backfill, TakeHidden copies the hidden rows out of the finer tier (retractHidden), and withHiddenRows supplies them with the stored rows.
+// Preserves answers a wider question: whether a view depends on any rows that its inputs no longer have.
 
 // ExpiredOf returns the id of a second delta that a view with a retention emits. That delta has the changes to the rows which the retention
 // has removed from the view. A view that rolls this view up into coarser time buckets adds the two deltas together. It therefore loses nothing

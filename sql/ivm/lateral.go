@@ -13,7 +13,9 @@ import (
 )
 
 // This file compiles the plan nodes that compute rows from each row of their input: lateral joins, correlated subqueries, set-returning
-// functions and as-of joins. All but the as-of join use a subplan, which is a part of the plan that the row executor runs.
+// functions and as-of joins. All but the as-of join use a subplan, which is a part of the plan that the row executor runs. subplan.addInput returns a
+// placeholder node for rows that the circuit supplies, and subplan.prepare takes the plan over those placeholders. expandRows runs a subplan for
+// each row without state, whereas regroup stores the rows by key and runs it again for each group that changes.
 
 // sidesOf divides columns of a joined row into those of the left side, which has width columns, and those of the right.
 func sidesOf(cols map[int]bool, width int) (left, right map[int]bool) {
@@ -215,6 +217,7 @@ func (c *compiler) asOfJoin(n *optimize.NearestJoin, need map[int]bool) (*nodeOu
 	if p.cond != nil {
 		return nil, unsupported("an as-of join by keys of different types")
 	}
+	// In a view with emit = 'on_window_close', a join of two event times waits for the watermark instead (finalasof.go).
 	if c.derived.joinsAtEventTime(n) {
 		return c.finalAsOf(n, p, need)
 	}

@@ -12,6 +12,9 @@ import (
 // This file connects the operators of final views (emit = 'on_window_close') to their watermarks, for the views that releases before
 // catalog.StreamSemantics have created. All windows of such a view follow one watermark, the least of those of its streams. Their
 // checkpoints and their closed rows depend on that, so the file must stay for as long as such views must open.
+//
+// A timeline (timeline.go) says from which time column of which stream an expression is computed. Its lowerBound maps a watermark to the least
+// value that the expression can still have. windowKey returns the first GROUP BY expression that is a time window, with its timeline.
 
 // joinLag says that a join may pair a row of one of the streams in the field own with a later row of the stream in the field other. That row is
 // at most lag microseconds later.
