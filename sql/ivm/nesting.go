@@ -57,7 +57,8 @@ func (p *Program) bucketOf(column int) *timeline {
 }
 
 // nests reports whether each fine time bucket lies within one coarse bucket, at all sample times. It also reports true if no coarse bucket
-// combines two fine buckets, because the coarse buckets then only rename them, and if the buckets cannot be evaluated.
+// combines two fine buckets, because the coarse buckets then only rename them, and if the buckets cannot be evaluated. Each timeline has the
+// expression that maps a time to its bucket (lowerBound).
 func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone *time.Location) bool {
 	fineOf, err1 := fine.bucketFunc(fineZone)
 	coarseOf, err2 := coarse.bucketFunc(coarseZone)

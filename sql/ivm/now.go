@@ -15,9 +15,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file makes now() incremental. The log's time is the one row of a pseudo-relation, clock, and a use of now() in a filter, a
-// projection or an aggregate becomes a join with it. A condition such as ts > now() - interval '1 hour' is a temporal filter: it compiles
-// to an op.Threshold, which keeps the rows in order and emits only those that the moving limit passes.
+// This file makes now() incremental. The log's time is the one row of a pseudo-relation, clock, and withClock turns a use of now() in a filter,
+// a projection or an aggregate into a join with it. A condition such as ts > now() - interval '1 hour' is a temporal filter. thresholdOf
+// recognizes its join, and compiler.threshold compiles it to an op.Threshold, which keeps the rows in order and emits only those that the
+// moving limit passes.
 
 // clock is the pseudo-relation from which a view reads now(). Its one row has the log's time. It is in no catalog, and each Program makes the
 // deltas for it.
@@ -285,7 +286,8 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*no
 	if spec.LimitKeyAt, err = t.limitKeyFunc(c.timed.zone); err != nil {
 		return nil, err
 	}
-	// An append-only filter gets no Floor, because it must not retract a row when the limit falls.
+	// Under a Rising limit, the operator drops the rows below it. Floor makes it keep those to which the limit may fall back when the time zone
+	// changes its offset. An append-only filter gets no Floor, because it must not retract a row when the limit falls.
 	if spec.Rising && !c.derived.propertiesOf(n).appendOnly() {
 		if spec.Floor, err = t.floorKeyFunc(c.timed.zone); err != nil {
 			return nil, err

@@ -131,7 +131,8 @@ func (c *watermarkTracker) recordLatePoint() {
 	c.nextLatePoint++
 }
 
-// storedTimes is the decoded form of Progress.Times.
+// storedTimes is the decoded form of Progress.Times. clock is the view's value of now(), or op.Before if it uses none. end has the row counts and
+// watermarks after the last step, in the form of a latePoint. The view's late points have the numbers in [firstLatePoint, end.number).
 type storedTimes struct {
 	clock, lateRows, firstLatePoint int64
 	// resumedAt is when the view resumed after missing rows, and inexactChanges counts the changes that it could not apply exactly.

@@ -15,6 +15,9 @@ import (
 
 // properties are the facts that hold for the rows of a plan node in a view. The compiler chooses operators by them, and a view's key, event
 // times and warnings come from its top node. They do not change once they are derived.
+//
+// The embedded uniqueness has the node's unique keys. eventTimes has the columns that have a watermark, which is called a frontier inside a
+// plan. After an operator that may emit a row at any later time, the frontiers are loose: rows may fall behind them although no event is late.
 type properties struct {
 	// retractReason names the part of the plan that can retract rows. It is empty if the node only adds rows.
 	retractReason string
@@ -38,6 +41,9 @@ func (p *properties) appendOnly() bool { return p.retractReason == "" }
 
 // deriver derives the properties of the nodes of one plan, bottom up, and caches them. The compiler asks it which operator a node needs. It
 // also collects the warnings about unbounded state (unbounded.go).
+//
+// propertiesOf is the entry point. It rewrites a node into nodes for which a circuit has operators (lower), and then calls derive. That
+// dispatches to the method for the node's type, such as join, which calls propertiesOf for the node's inputs.
 type deriver struct {
 	// final says that the view has emit = 'on_window_close'. streamSemantics says that the view has at least catalog.StreamSemantics, so that event
 	// times pass through its operators.
@@ -256,6 +262,7 @@ func (d *deriver) aggregate(n *plan.Aggregate) properties {
 		p.eventTimes = groups.withLooseFrontiers()
 		return p
 	}
+	// The groups are emitted once, when a watermark closes them. Only the closing keys that are in every grouping set remain event times.
 	closing := slices.DeleteFunc(d.closingGroups(n), func(group int) bool { return !inAllSets(n, group) })
 	p.retractReason, p.awaitedWatermark, p.eventTimes = "", true, groups.closedBy(closing)
 	p.delaysAllEvents = true
@@ -297,6 +304,7 @@ func (d *deriver) window(n *plan.Window) properties {
 		}
 		return p
 	}
+	// Otherwise each row waits for the watermark of w.time. Its frames may reach further ahead, by a time (following) or by rows (followingRows).
 	p.delaysAllEvents = true
 	p.awaitedWatermark = true
 	p.ordered = w.followingRows == 0 && w.following == 0

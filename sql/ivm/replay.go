@@ -16,6 +16,10 @@ import (
 // first phase of resuming (resume.go). The events do not show which of them were late, so the view has saved late points: the points of its
 // input at which late rows arrived, each with the watermarks in force there. The replay proceeds from one late point to the next
 // and sets those watermarks, so the same rows are late as the first time, and the operators end with the state that they had.
+//
+// replay handles the rows on which the old query, from before the resumption, has failed. It calls replayLatePoints, which divides the events
+// into ranges at the late points and passes each range to replayRange. If a producer's wrong clock has moved a watermark far into the future,
+// replayClockJump takes over from that range on, and ends at a lower watermark.
 
 // replay rebuilds the operators' state from the stored events. It emits only the output that the old query could not compute. That is, it
 // emits the computed rows on which the old query's output expressions failed. And it holds back the events on which the old query failed, and
@@ -177,7 +181,8 @@ func (r *resumer) keepValid(latePoints []latePoint) ([]latePoint, error) {
 }
 
 // maxPlausibleTime returns the latest event time that may move the watermark at the log's time now. A later time is taken to come from a wrong
-// clock. For an input that is a view, the bound is at least the watermark that this view has reported.
+// clock. For an input that is a view, the bound is at least the watermark that this view has reported (s.announced), and there is no bound
+// until it has reported one.
 func (s *eventStream) maxPlausibleTime(now int64) int64 {
 	switch {
 	case !s.isView:

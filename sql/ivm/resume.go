@@ -16,9 +16,13 @@ import (
 )
 
 // An append-only view whose circuit is empty, for example after CREATE OR REPLACE, must go on without emitting its stored rows again. Its
-// stored Progress says how much input it had read, and it resumes from there in two phases. It first replays the events that the Progress
-// covers, under the watermarks that they met the first time, and discards the result, which the view has stored already (replay.go). It
-// then takes the remaining events, and emits their result.
+// stored Progress says how much input it had read, and its backfill (Fill) resumes from there in two phases. It first replays the events that
+// the Progress covers, and discards the result, which the view has stored already (replay.go). catchUp then applies the newer events, which
+// the view has missed, and emits their result.
+//
+// The stored events do not show which of them were late. So the Progress also has a numbered list of late points, each of which records a
+// point of the input at which late rows followed, and the watermarks there. The replay sets those watermarks, and so finds the same rows late.
+// The "old query" is the query that has stored the Progress, and may be the same as the current one.
 
 // Resumption has what an empty circuit needs in order to resume.
 type Resumption struct {
@@ -79,7 +83,7 @@ type resumer struct {
 	pendingFailures map[EventID]int64
 	// hasEmittedLate says that the replay has emitted a row on which the old query failed. That row is behind the view's watermark.
 	hasEmittedLate bool
-	// lacksLatePoints says that some records of where late rows arrived were lost, so the replay may have treated such rows as on time.
+	// lacksLatePoints says that some late points are lost or invalid, so the replay may have treated late rows as on time.
 	lacksLatePoints bool
 	// yieldReplayed receives the output of the replayed events. It normally discards that output, because the view has already stored it.
 	yieldReplayed func(processors.Batch) error
@@ -120,6 +124,7 @@ func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circu
 	if r.Failing {
 		r.pendingFailures = maps.Clone(r.Failed)
 	}
+	// The count of late rows and the numbering of the late points continue from the Progress.
 	r.watermarks.lateRows = stored.lateRows
 	r.watermarks.nextLatePoint = stored.end.number
 	r.watermarks.firstLatePoint = stored.firstLatePoint
@@ -193,9 +198,10 @@ func (r *resumer) eachRecord(id delta.RelationID, columns []int, visit func(rec 
 	})
 }
 
-// restore sets the event time of s from the view's stored Progress. It normally takes the progress of the partitions from the StreamTracker,
-// which follows streams independently of views. If the stream is new to the view, or its stored time is implausibly far in the future, s
-// starts as in a new view instead.
+// restore sets the state from which the watermark of s is computed: the newest event times of its partitions (streamState), and the event time
+// to which the whole input has advanced (reached). That state has two sources. The Progress has the view's own copy, and the StreamTracker, which
+// follows streams even while a view is stopped, has the current one. If the stream is new to the view, or its stored time is implausibly far
+// in the future, s starts as in a new view instead.
 func (r *resumer) restore(s *eventStream) error {
 	i := r.stored.end.find(s)
 	if i >= 0 {
@@ -210,21 +216,25 @@ func (r *resumer) restore(s *eventStream) error {
 	}
 	was := r.stored.streams[i]
 	s.streamState = was.streamState
+	// If the input is a view, s.announced is the latest watermark that it has reported.
 	s.reached = max(was.reached, s.announced)
 	s.futureTimes = nil
-	// known is the StreamTracker's progress. It is ignored if the Fill only rebuilds the same state (Repeats).
+	// s now has the view's own copy, and only the third case replaces it with known, the StreamTracker's. incomplete says that the stream may
+	// have events which known does not reflect.
 	known, incomplete := r.watermarks.initialProgress.decode(s.id)
 	switch {
 	case r.Repeats:
+		// The Fill must reproduce the stored state, in which the earliest failed event holds the watermark back.
 		s.earliestFailure = was.earliestFailure
-	case s.isView: // The input is a view that reports its own watermark, so the stored state stays.
+	case s.isView: // The StreamTracker does not follow views, which report their own watermarks.
 	case !incomplete || known.overall.newest > was.overall.newest:
+		// known reflects all events, or at least a newer one than the view has seen. The idle timeout counts from the later activity of the two.
 		known.overall.activeAt = max(known.overall.activeAt, was.overall.activeAt)
 		s.streamState = known
 		s.advance(r.now)
 	case r.Interrupted:
-		// The StreamTracker's progress is incomplete and no newer than the view's own, so the view's is kept. The time for which the view was
-		// stopped must not count as silence of the partitions.
+		// known is incomplete and no newer, so only its open transactions are taken. The time for which the view was stopped must not count
+		// as silence of the partitions.
 		s.discountOutage(s.overall.activeAt, r.now)
 		s.openTxns = known.openTxns
 	}
@@ -274,6 +284,8 @@ func (r *resumer) takeFailure(id EventID) bool {
 // catchUp follows the replay, and feeds the operators the rows that were appended after the Progress was stored. How those rows were divided
 // into appends is not known, so only the rows behind the stored watermark count as late.
 func (r *resumer) catchUp(ctx context.Context, yield func(processors.Batch) error) error {
+	// A new late point saves the watermarks at which the replay has ended, so that a future replay finds the same missed rows late. It is also
+	// saved after a wrong clock, where those watermarks may differ from the stored ones.
 	if r.hasMissed() || len(r.wrongClocks) > 0 {
 		r.watermarks.recordLatePoint()
 	}

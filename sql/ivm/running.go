@@ -11,6 +11,9 @@ import (
 
 // This file defines the window functions that can be computed row by row from a small state, such as row_number() or a running sum. Peers
 // are rows with equal ORDER BY keys, and the carry is the row of values that holds the states of all such functions of one partition.
+//
+// runningOf defines a function's state and its updates. At run time, add processes a set of peers by calling compute for each row. compute
+// updates the state with addRow, and then writes the row's result.
 
 // runningFunction is a window function over all earlier rows of a partition that needs only a few values of state, such as a running total.
 type runningFunction struct {

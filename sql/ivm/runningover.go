@@ -15,9 +15,12 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// runningWindow computes running functions, such as running totals, in a view that revises its results when earlier rows change. It
-// implements op.RunningFunc for the calls over one window. The operator passes it blocks of sorted rows, each with a carry: the functions'
-// state before the block.
+// runningWindow computes running functions, such as running totals, in a view that revises its results when earlier rows change. Its method
+// run implements op.RunningFunc for the calls over one window. The operator passes it blocks of sorted rows, each with a carry: the functions'
+// state before the block. run divides the blocks into sets of peers, which are rows with equal sort keys, and passes each set to addPeers.
+//
+// This file also chooses the calls that are computed this way (runningFunctions), and adds lag and user-defined aggregates to the functions
+// that running.go defines.
 type runningWindow struct {
 	functions []*runningFunction
 	// in describes the rows that the functions read and write: the input's columns, followed by a column for each function's result.
@@ -186,7 +189,7 @@ func (w *runningWindow) run(ctx context.Context, runs *op.Runs) (_ arrow.Record,
 		for next < block.End {
 			first := next
 			next++
-			for next < block.End && (runs.Peers[next] || runs.Divided != nil) { // Rows with equal sort keys (peers) are computed together.
+			for next < block.End && (runs.Peers[next] || runs.Divided != nil) { // If Divided is set, all rows belong to one set of peers.
 				next++
 			}
 			peers, err := reader.read(meter, runs.Rows, first, next)

@@ -54,8 +54,9 @@ type machineSpec struct {
 	run func(ctx context.Context, p *partition) error
 }
 
-// partition is one partition during its turn, which is one call of the state machine. The machine reads Times and Seen, and sets Drop and
-// Wake.
+// partition is one partition during its turn, which is one call of the state machine. In the embedded op.Turn, Times has each row's event time,
+// and Seen is the number of rows kept from earlier calls. The machine sets Drop to the number of leading rows that it no longer needs, and may set
+// Wake, a timer that gives the partition another turn once the watermark has passed it.
 type partition struct {
 	*op.Turn
 	// rows has the rows that earlier calls have kept, followed by the new rows. All are earlier than watermark, and no row that is earlier than

@@ -98,6 +98,7 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 			}
 		}
 	}
+	// inferEventTime reads c.sources, and the field recent of each source, which has only the merged progress here.
 	c.sources = c.streams
 	for _, s := range c.streams {
 		// A stream that has never had a record infers its event time from the view's other streams (silent.go).

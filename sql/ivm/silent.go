@@ -7,9 +7,14 @@ import (
 )
 
 // A stream with an idle_timeout that has never had a record has no event time from which its watermark could advance. It infers one from the
-// event time of the other streams that the same view reads, directly or through other views. Those views have already processed the
-// whole tick, so each stream keeps its progress after each append of the last step: newest is its event time, and activeAt is the time
-// of the log at which that was reached or confirmed. The inferred time thus depends only on the log, and not on where ticks end.
+// other streams that the same view reads, directly or through other views. All those streams are the view's sources.
+//
+// The views in between have already processed the whole tick. So that the inferred time depends only on the log, and not on where ticks end,
+// each stream keeps a list, recent, of its progress before the last step and after each append of that step. In each element, newest is the
+// stream's greatest event time, and activeAt is the log's time at which the stream was last active.
+//
+// inferredTimeAt checks whether an input may infer a time, and calls inferEventTime, which takes the greatest result of extrapolate among the
+// sources. applyInferredTimes stores the result in eventStream.reached, the event time from which the input's watermark is computed.
 
 // findSources finds, for each input of the view, the streams from which its watermark is computed, directly or through other views. It is called
 // before each step. running finds the Programs of those views, and is nil while this view is backfilled in the background.

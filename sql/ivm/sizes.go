@@ -41,6 +41,7 @@ func (p *Program) Partitioned() []*op.Partitioned { return p.graph.Partitioned()
 // HoldsFanOut reports whether a step keeps all the rows that joins and table functions produce in memory, instead of passing them on in pieces.
 func (p *Program) HoldsFanOut() bool {
 	t := p.timed
+	// t.history has the stored rows kept from an earlier computation. Changes are merged into them, unless they never change (finalRows).
 	mergesHistory := t.history != nil && t.history.shape != finalRows
 	needsWholeOutput := t.holdsOutput() || t.tier != nil || mergesHistory
 	return needsWholeOutput && p.graph.FansOut()

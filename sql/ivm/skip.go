@@ -9,7 +9,8 @@ import (
 )
 
 // Most ticks have no rows for a given view, but a view that depends on time may still change in them. This file tells the caller cheaply
-// whether such a tick needs a Step.
+// whether such a tick needs a Step. A view that is not Timed never needs one. Otherwise the caller asks Skip for each tick, except during the
+// time that Quiet returns. That time is zero for a Clocked view, which depends on time in other ways than through watermarks.
 
 // Skip moves the view past a tick that has no rows for it, and reports whether it could. If it could not, the tick needs a Step. The tick
 // ends at the Position to, and m has its time. A Step is always needed for the first tick after a backfill, after a restore, after a tick that

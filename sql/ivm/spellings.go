@@ -110,7 +110,7 @@ func labelTimeline(n plan.Node, e expr.Expr) (t *timeline) {
 	hasYear := ok && call.Func.Name == "to_char" && strings.Contains(constantText(call.Args[1]), "yy")
 	for _, part := range expr.Children(e) {
 		if t = timelineOf(n, part); t != nil && (t.bucketed || hasYear) {
-			// The bucket's function becomes e, with the argument part replaced by its own function of the time column.
+			// t.lowerBound maps the time column to the value of part. Substituting it for part in e gives the function that maps the column to e.
 			column := t.lowerBound
 			t.lowerBound = rewrite(e, func(x expr.Expr) expr.Expr {
 				if x == part {

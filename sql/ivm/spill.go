@@ -18,7 +18,9 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// This file runs the row executor over more rows than memory holds: those of a large group, or the whole query of a recomputed view.
+// This file runs the row executor over more rows than memory holds: those of a large group (subplan.stream), or the whole query of a recomputed
+// view (queryOf). Both hand over their results through streamResult. A large group is read in several batches, so the file also finds the plans
+// whose errors depend on that division (dependsOnBatches).
 
 // UseSpill lets the row executor write temporary files for the view. The function terms returns the options for such files, and is called for
 // each computation that may spill. The Limit in those options also bounds the size of the computation's result.

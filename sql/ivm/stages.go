@@ -13,6 +13,10 @@ import (
 // A view that only adds rows passes the watermarks of its event-time columns to the views that read it. They travel with the tick's deltas,
 // as the rows of a relation that is in no catalog. Each of those rows describes a run of the view's new rows: how many there are, and the
 // watermark of each event-time column when they arrived. The last run is empty, and has the watermarks at the end of the step.
+//
+// The emitting view records the runs with noteRun. Its caller fetches them with TakeRuns and makes deltas of them with TakeFirst, and the reading
+// view decodes those with viewAppends. Outside a tick's deltas, a reader gets an input view's watermark from StartAt, before its backfill, or from
+// inputViewWatermark. A frontier is a watermark inside a view's plan, and each column that the view exports has one.
 
 // Each of these bits turns a relation's id into the id of a pseudo-relation. That has the relation's watermarks (watermarksOf), its late rows
 // (lateOf), or the rows that shards have computed for it (Arrived). The ids of real relations are smaller than all of these bits.

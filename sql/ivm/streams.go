@@ -119,8 +119,8 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 		}
 		// A watermark never falls, so when the delay is raised, the watermark under the old delay becomes the stream's floor.
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
-			// s.reached is reset before the floor is computed. A checkpoint does not store s.reached, so a floor that depended on it would differ
-			// after a restart.
+			// s.reached, the event time to which the stream has advanced, is reset first. A checkpoint does not store it, so a floor that depended
+			// on it would differ after a restart.
 			s.reached = op.Before
 			s.floor = max(s.floor, s.watermarkFor(s.reachedAt(now)))
 		}

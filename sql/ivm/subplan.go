@@ -27,6 +27,9 @@ import (
 
 // subplan is a part of a view's plan that the row executor runs over rows which an operator hands it. It serves plan nodes that have no
 // incremental operator. Scans of placeholder relations represent the operator's inputs.
+//
+// The compiler builds a subplan with addInput and prepare, and gives the operator's input its keys with addGroupKeys and addSortKey. The
+// operator then calls run with many groups of rows. For each group, runGroup collects the result, and the method each drives the executor.
 type subplan struct {
 	inputs        []*subplanInput
 	prepared      *exec.Prepared

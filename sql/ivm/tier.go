@@ -18,7 +18,8 @@ import (
 // such as totals by day, may read it. This file removes the buckets that the retention has expired.
 //
 // A timedCircuit is the running view, and its graph is the network of operators. To expire buckets, it selects them with op.Buckets.Retract.
-// The next step of the graph, which must have no input, then emits the retractions of their rows.
+// The next step of the graph, which must have no input, then emits the retractions of their rows. Normally stepTier does that for all expired
+// buckets at once, by calling retractions. If their groups are on disk, expirePart first removes them batch by batch, by calling retractPart.
 //
 // When a tier has to be computed again, as after CREATE OR REPLACE, the input of its older buckets may have expired. It then keeps their
 // stored rows as its history (history.go). They replace the graph's rows for the same groups, and expire with their buckets too.

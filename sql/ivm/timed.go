@@ -17,7 +17,12 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// The operators of a circuit read no clock. This file connects them with the log's time, on which now(), watermarks and retention depend.
+// The operators of a circuit (its graph) read no clock. This file connects them with the log's time, on which now(), watermarks and retention
+// depend. timedCircuit does that for each tick in Step, and for the backfill from the stored rows in fill.
+//
+// A backfill has up to three stages. fillWithout loads the stored rows through the graph's own Fill. If the view follows a watermark, either
+// fillByTime then feeds the inputs that fillWithout has left out, or watermarkTracker.fill only reads their event times. endFill finally moves
+// the watermarks to the current moment.
 
 // Moment has the time of a tick, and the other facts about it that watermarks and retention depend on. All of it comes from the log, so a
 // replay gives the same view.
@@ -140,12 +145,13 @@ type timedCircuit struct {
 	watermarks      *watermarkTracker // nil unless the view follows a watermark
 	finalWatermarks *watermarkTracker // equals watermarks with emit = 'on_window_close', and is otherwise nil
 	tier            *tier             // nil unless the view groups by a time bucket that can expire
-	keptInputs      []*keptInput
-	history         *history     // nil unless the view keeps rows of an earlier computation, or has gaps
-	disk            circuit.Disk // where the rows in history go when they leave memory
-	program         *Program
-	ownsRow         func(arrow.Record, int) bool // see Restrict
-	arrivals        *Arrivals                    // Options.Arrivals
+	// keptInputs are the inputs whose expired rows still count in the view's time buckets (keeps.go).
+	keptInputs []*keptInput
+	history    *history     // nil unless the view keeps rows of an earlier computation, or has warnings from a replay (gaps.go)
+	disk       circuit.Disk // where the rows in history go when they leave memory
+	program    *Program
+	ownsRow    func(arrow.Record, int) bool // see Restrict
+	arrivals   *Arrivals                    // Options.Arrivals
 }
 
 // attachGraph completes t with its graph.

@@ -15,10 +15,13 @@ import (
 	"github.com/miracledb/miracledb/processors/state"
 )
 
-// This file saves and restores what a view keeps outside its operators: the clock, the watermarks, how far its time buckets have expired,
-// and the rows kept from an earlier computation. A view that has any of those writes them as the first section of its checkpoint, the times
-// section, and the graph's own checkpoint follows. Each type has one fields method that serves both for writing and for reading, so the two
-// cannot differ. The stored Progress uses the same methods with varints.
+// This file saves and restores what a view keeps outside its operators: the clock, the watermarks, how far its time buckets have expired (tier),
+// and the rows kept from an earlier computation (history). A view that has any of those writes them as the first section of its checkpoint, the
+// times section, and the operators' own checkpoint follows.
+//
+// Each type has one fields method that serves both for writing and for reading, so the two cannot differ. timedCircuit.fields describes the
+// whole section, and calls the others. encodeWords and decodeWords run such methods with varints, for the Progress that an append-only view
+// stores with its rows (progress.go).
 
 // timedMagic and a version byte begin the times section of a checkpoint. docs/internals/format/circuit.md has the format.
 const (
@@ -204,7 +207,8 @@ func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 
 func (h *history) fields(f fieldCodec) error {
 	f.int64s(&h.resumedAt, &h.inexactChanges)
-	// If no floors are stored, the view has resumed from its Progress, and h has only warnings.
+	// h.floors has the greatest stored value of each window column of a view that emits each row once (finalRows). If no floors are stored, that
+	// view has resumed from its Progress, and h has only warnings.
 	if n := f.count(len(h.floors), maxListLength); n == 0 && h.shape == finalRows {
 		h.keys, h.floors = nil, nil
 	} else if n != len(h.floors) {
@@ -276,7 +280,7 @@ func (t *timedCircuit) Restore(in io.Reader) error {
 		version = start[len(timedMagic)]
 		_, _ = buffered.Discard(len(start))
 	}
-	// Before version 2, the expired rows of some input views were subtracted. needsFloor makes the view leave those buckets subtracted.
+	// Before version 2, a view subtracted the expired rows of some input views from its time buckets. needsFloor makes it leave them subtracted.
 	for _, k := range t.keptInputs {
 		k.needsFloor = version < versionWithoutTxns && t.keepsExpiredSinceV2(k)
 	}

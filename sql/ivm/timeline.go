@@ -13,7 +13,8 @@ import (
 )
 
 // This file traces an expression down the plan to the time column from which it is computed. That tells whether a GROUP BY key is a time
-// bucket, and when each bucket ends, which both retention and the closing of windows need.
+// bucket, and when each bucket ends, which both retention and the closing of windows need. Two functions call each other for this: timelineOf
+// descends through an expression to a column, and columnTimeline descends from a node's column to the node's input.
 
 // timeline says that a column of a plan node is a rising function of a time column of a relation, as time_bucket('1 hour', ts) is of ts. A
 // window or bucket b of that column has ended at a time T exactly when b < lowerBound(T), whatever its width, origin or time zone.

@@ -13,6 +13,9 @@ import (
 
 // This file warns of a view's state that grows for as long as a stream gets rows. State that grows with a table, or with the number of
 // keys, counts as bounded, and gets no warning.
+//
+// The deriver (properties.go) visits the plan bottom up, and passes each function here the stream with which a node's input grows, or nil. The
+// warnOf functions only record warnings. The growthOf functions also return the stream with which the node's own output grows.
 
 // warningsOf returns a warning for each part of a plan whose state grows for as long as a stream gets rows. Each warning says what would bound
 // the state. expiring is the Aggregate whose groups the view's retention removes, or nil.

@@ -10,7 +10,9 @@ import (
 )
 
 // CREATE OR REPLACE may give a view with emit = 'on_window_close' a new query, which continues from the old query's watermarks. If the two
-// closed their windows at different watermarks, rows would be emitted twice or never. This file compares when their operators emit.
+// closed their windows at different watermarks, rows would be emitted twice or never. This file compares when their operators emit (hasWaitsOf),
+// and tells whether an event's window is still open (awaitsTime). An operator waits for a frontier, which is a watermark inside the plan.
+// computeFrontiers computes all frontiers from the watermarks of the view's inputs.
 
 // watermarkWait describes at which watermark an operator emits its rows. Two queries with equal watermarkWaits have emitted the same windows at
 // any watermark, so one query can continue where the other has stopped.
@@ -29,6 +31,7 @@ type watermarkWait struct {
 func (c *watermarkTracker) hasWaitsOf(old *watermarkTracker) bool {
 	const samples = 256
 	const stride = 3_141_592_653_589 // This is about 36 days in microseconds, and not a multiple of a usual window width.
+	// A latePoint serves here only as a list with a watermark for each input.
 	points := make([]latePoint, samples+len(old.streams))
 	for sample := range points {
 		points[sample] = old.currentPoint()

@@ -16,6 +16,10 @@ import (
 // It has an eventStream for each event-time column of the inputs, and computes from them the frontiers, which are the watermarks by which
 // operators close their windows.
 //
+// An eventStream s has three members that are easily confused. s.reached is the event time to which the input has advanced. s.watermarkFor turns
+// such a time into a watermark, by subtracting the stream's delay. s.watermark is what the operators have been given: Old before their latest
+// step, and New after it. A stream has legacy rules if it was defined before catalog.WatermarkSemantics.
+//
 // For each tick, the method step reads the appends in the log's order. observeAppend counts an append's late rows, and commit advances the
 // streams' event times. stepGraph steps the operators with the rows seen so far and the new watermarks. A watermark moves only between appends,
 // and each late row is compared with the exact watermark at its append, so the result does not depend on how the log is divided into ticks.
@@ -226,7 +230,7 @@ func (c *watermarkTracker) step(m Moment, inputs map[delta.RelationID]delta.Delt
 	if err != nil {
 		return out, err
 	}
-	// A last, empty run tells the views that read this one the watermarks at the end of the tick.
+	// A last element of Runs, without rows, tells the views that read this one the watermarks at the end of the tick.
 	c.noteRun(0, func(w op.Watermark) int64 { return w.New })
 	return c.output.finish(out)
 }
@@ -292,6 +296,7 @@ func (c *watermarkTracker) observeAppend(a Append) (late int64) {
 			}
 		}
 		s.reached = max(s.reached, s.inferredTimeAt(a.Time.UnixMicro()))
+		// A row is compared with the watermark of its own stream. Only a view from before catalog.StreamSemantics may use the combined one.
 		watermark, given := c.currentWatermark(), c.watermark.New
 		if s.usesOwnWatermark {
 			watermark, given = s.watermarkFor(s.reached), s.watermark.New
