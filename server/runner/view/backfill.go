@@ -13,10 +13,13 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A Backfill is the first computation of a new or replaced view. It runs in a task of its own, before the definition commits. The rows of
-// a new view are staged: they are stored, but hidden from queries. For a replacement, the backfill instead collects the difference
-// between the new result and the old view's rows. When the definition commits, the task that maintains the view adopts the circuit,
-// together with the staged rows or the difference.
+// A backfill is the first computation of a new or replaced view. It runs in a task of its own before the definition commits, and builds
+// the state of the view's circuit (its incremental operators). The rows of a new view are staged: they are stored, but hidden from
+// queries. For a replacement, the backfill instead collects in view.pending the new result minus the old view's rows.
+//
+// NewBackfill compiles the view, MustComputeInStep says whether a backfill is ruled out, and Begin starts it. takeStep then calls fill
+// once, to read all input rows, and step for the later ticks (a tick is the changes of consecutive appends to the log). When the
+// definition commits, the task that maintains the view takes over the circuit, and the staged rows or the difference, with adopt.
 
 // catchUpSteps is the number of steps after which a backfill counts as caught up, even if more ticks have come.
 const catchUpSteps = 8
@@ -297,16 +300,17 @@ func (b *Backfill) storeDelta(d delta.Delta) error {
 	return b.staged.Stage(b.ctx, b.since, d)
 }
 
-// MustComputeInStep reports whether a view cannot be backfilled in the background, and must instead be computed in the step that applies
-// its definition. The parameter same is the task of the existing view with the same id, and old is the task of the view that is being
-// replaced. Either may be nil. A backfill is ruled out in these cases:
+// MustComputeInStep reports whether a view cannot be backfilled in the background, and must instead be computed in the step whose tick
+// commits its definition. The parameter same is the task of the existing view with the same id, and old is the task of the view that is
+// being replaced, whatever its id. Either may be nil. A backfill is ruled out in these cases, which the code tests in this order:
+//   - The stored rows must be kept (KeepsRows), have a fixed order, or have another number of columns. They cannot be compared with the
+//     result in the background.
 //   - The view has a temporal join, whose rows depend on the Position at which it begins.
+//   - The view has a state machine that processes rows once the watermark has passed them (FillsByTime). A backfill cannot advance the
+//     watermark, because rows that arrive meanwhile must not count as late, so the state machine would hold all stored rows.
 //   - The view reads a downsampling view with a retention. Followers and replays must agree on which time buckets had expired.
-//   - The view keeps the results of expired input, so it needs the stored rows of the replaced view.
-//   - The view has emit = 'on_window_close', so it needs to know how much input the replaced view has processed.
-//   - The stored rows must be kept, have a fixed order, or have fewer columns. They cannot be compared with the result in the background.
-//   - The view has a state machine that processes rows once the watermark has passed them. A backfill cannot advance the watermark,
-//     because rows that arrive meanwhile must not count as late, so the state machine would hold all stored rows.
+//   - Both views have emit = 'on_window_close' and the new view is append-only, so it needs to know how much input the old one has processed.
+//   - The replaced view keeps the results of expired input, so the new view needs its stored rows.
 //   - Downsampling views read the replaced view, and may have to be computed again in the same tick: see resetAfterInputFill.
 func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bool {
 	v, o := b.view, b.view.o
@@ -334,7 +338,8 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 	if o.preservesHistory(was.Rel, was.compiled, snap) {
 		return true
 	}
-	// This is the last case of the list. A tier is a downsampling view, and a coarser tier keeps the results of its input's expired buckets.
+	// A tier is a downsampling view. A coarser tier is affected if its input's time buckets expire, or if it relies on the input's partial
+	// aggregates never shrinking (Growing).
 	mayBeTier := was.Rel.Expires() || was.Rel.Growing()
 	isCoarserTier := func(k *Task) bool { return k.Latest().Program != nil && k.Latest().Program.Keeps(was.Rel.ID) }
 	return mayBeTier && slices.ContainsFunc(o.Neighbours.List(), isCoarserTier)

@@ -19,9 +19,9 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// This file runs a view's query over all rows of its inputs, as opposed to their changes. There are two uses: compute builds the state of
-// an empty circuit, and query runs in each step of a view that has no incremental form. Both read the inputs through a viewstore.Reading,
-// which shows them as of one Position.
+// This file runs a view's query over all rows of its inputs, as opposed to their changes. view.compute builds the state of an empty circuit
+// (the view's incremental operators) and yields the result, and compare also subtracts the stored rows from that result. query runs in each
+// step of a view that has no incremental form. All three read the inputs through a viewstore.Reading, which shows them as of one Position.
 
 // read calls fn with all relations as of the end of the step t, whose snapshot t.Version must not be nil. That snapshot lacks the task's
 // own view, whose rows are read through the parameter own instead.

@@ -14,7 +14,9 @@ import (
 
 // inheritUnerased speeds up the recomputation of a view after all events of one key were erased from its input. The new circuit takes
 // over the GROUP BY state of all other keys from old, which is the view before the erasure, or nil. This is only an optimization, so it
-// is skipped if anything besides the erasure has changed the view's definition or input.
+// is skipped if anything besides the erasure has changed the view's definition or input. It is also skipped if the step writes nothing
+// (b is nil) or cannot read all relations, if old was not running, has rows that cannot be computed again or has rows on which its query
+// failed, and if the state does not fit into memory.
 func (k *Task) inheritUnerased(old *view, t *Step, b *viewstore.Batch) {
 	v := k.v
 	if len(t.Frame.Erasures) == 0 || b == nil || !t.isReadable() {

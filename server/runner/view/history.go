@@ -14,10 +14,17 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// When rows expire from a view's inputs, the view keeps the results that it has computed from them. Such a view is said to preserve
-// history, and computing it from the remaining input would lose rows. This file handles an empty circuit of such a view: recompute
-// decides which stored rows must be kept, and builds a state that continues from them. When the view is replaced under a new id,
-// inheritRows first copies the stored rows to its successor.
+// This file builds the state of an empty circuit (a view's incremental operators) for a view that is not append-only. Computing the view from
+// its inputs is not always enough, because a view may preserve history: it keeps results whose input rows have since expired. recompute
+// therefore chooses one of three methods:
+//
+//   - If no stored row must be kept, it computes the whole result and compares it with the stored rows (view.compare).
+//   - If the stored progress of the view says exactly how much input its rows reflect, the view resumes from there (Task.resume).
+//   - Otherwise the circuit continues from the stored rows: beginContinuing prepares it, Program.Keep is offered each row, and computeRest
+//     computes the rows that were not kept.
+//
+// preservesHistory tells from the catalog whether a view may have such results, and hasResultsOfExpiredInput also checks that some input has
+// in fact expired. inheritsRows asks the first question about a replaced view, whose rows inheritRows copies if the replacement has a new id.
 
 // fillReason is the reason why a view's circuit has no state, and so must be computed from the view's inputs.
 type fillReason uint8
@@ -63,7 +70,8 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	if err != nil {
 		return err
 	}
-	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them.
+	// Closed windows cannot be computed again, because the inputs do not record which rows arrived too late for them. A view whose emitted
+	// rows can still change (MayRetract) is computed again nevertheless.
 	keepsClosedWindows := v.keepsClosedWindows && !v.program.MayRetract(v.rel.Semantics)
 	// v.rel.Semantics has the rules of the release that wrote the definition, which matter only when that definition is applied. After a loss
 	// of state, the rules of the current release apply.
@@ -81,7 +89,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 		v.lacksExpired = replacesStoredRows && !v.rel.DefinedByPast() && v.dependsOnPast(k.catalog) && v.program.LacksInput(from.Expiry)
 		return v.compare(ctx, from)
 	}
-	// Some stored rows must be kept. If the query's form does not allow a circuit to continue from them, the view can go on only if it has none.
+	// Some stored rows must be kept. If the query's form does not allow a circuit to continue from them, the view stops, unless it has no rows.
 	if !v.program.Continuable() {
 		if hasRows {
 			return ErrStateLost

@@ -13,9 +13,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file feeds a step's changes to the circuit (feed). The changes.Buffer has them as chunks, each of which is some or all of one
-// relation's change in one tick. A circuit usually takes all chunks of a step in one call. A change that is too large for that is fed in
-// several calls, which are called the parts of the step. Only the last part advances the circuit's Position.
+// This file feeds a step's changes to the circuit, the view's incremental operators. The changes.Buffer has them as chunks, each of which is
+// some or all of one relation's change in one tick. A circuit usually takes all chunks of a step in one call. A change that is too large for
+// that is fed in several calls, which are called the parts of the step. feed first expires old time buckets (feedExpiry), then makes the
+// calls for all parts but the last (feedParts), and then makes the last call, which alone advances the circuit's Position.
 
 // changedInput is an input of a view, with the chunks of changes that the changes.Buffer has for it in one step.
 type changedInput struct {

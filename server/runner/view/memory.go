@@ -91,8 +91,9 @@ func (v *view) tryFreeMemory(ctx context.Context) (again bool) {
 	return !isLast && ctx.Err() == nil
 }
 
-// tryExceedPool allows the running step to exceed the memory pool, provided that the step would fit if it ran alone. It reports whether
-// it has newly given that permission, and so returns false if the step has it already.
+// tryExceedPool allows the running step to exceed the memory pool, provided that the step would fit if it ran alone. The permission is the
+// account's flag Spared, under which a request for memory fails only if this view alone exceeds the pool. tryExceedPool reports whether it
+// has newly set the flag, and so returns false if the flag is set already.
 //
 // Once the pool is exceeded by a quarter, the permission is given only if isLast is true, which means that all other steps are waiting
 // for memory. Those steps would otherwise get their memory only when this step fails.

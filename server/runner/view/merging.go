@@ -8,8 +8,9 @@ import (
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
-// During a replay, and when a view is behind, several appends are merged into one step. That saves time, but must
-// not stop a view for lack of memory if each append alone would fit.
+// During a replay, and when a view is behind, several appends to the log are merged into one step. That saves time, but must not stop a view
+// for lack of memory if each append alone would fit. mergeLimiter therefore limits the number of log records in a step, and recoverFromMerge
+// handles a merged step that runs out of memory nevertheless.
 const (
 	// A step that merges several appends should use at most 1/mergedShare of the memory pool that all views share.
 	mergedShare = 8

@@ -16,9 +16,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// At the end of a step, a task reports on its view to two audiences. The Outcome is for the tasks of the views that read this view, which
-// are called its readers. The version.State, together with snapshots of the stored rows, is for queries. addToVersion adds both to the
-// step's version, which is the snapshot of the database that queries read at the step's end Position.
+// At the end of a step, a task reports on its view to two audiences (reportResult). The Outcome (describeOutcome) is for the tasks of the
+// views that read this view, which are called its readers. The version.State (describeState) is for queries. addToVersion adds that State
+// and the stored rows to the step's version, which is the snapshot of the database that queries read at the step's end Position.
+//
+// A view is stopped if its own maintenance has ended with an error (view.stopCause). It is broken (Outcome.Broken) if it is stopped, if it
+// reads a broken view, or if a replica has yet to compute it. Queries may read the stored rows of some broken views (Outcome.readable).
 
 // Outcome describes a view to the tasks of the views that read it. It applies from the tick in the field Tick until the view's next
 // Outcome, so a reading view that is behind sees this view as it was at the reading view's own tick.
@@ -95,7 +98,8 @@ func (k *Task) reportResult(t *Step) error {
 	return k.addToVersion(t)
 }
 
-// IsTimed reports whether the view must take a step even in ticks that change none of its inputs, as when its result depends on the time.
+// IsTimed reports whether the view must take a step even in ticks that change none of its inputs. A stopped view must do so to report its
+// stop or to be retried. Any other view must if it has yet to be computed, merges the shards' results (Staged), or depends on the time.
 func (k *Task) IsTimed() bool {
 	switch v := k.v; {
 	case v == nil || k.Fill != nil:
@@ -112,6 +116,7 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	if v.stopCause == nil {
 		o.Program = v.program
 	}
+	// A downsampling view with a retention does not store its expired time buckets, so its stored rows do not show all its changes.
 	isExpiringTier := v.rel.Expires() && !v.rel.AppendOnly
 	o.hasUnrecordedChanges = !o.Running && (isExpiringTier || t.readsUnrecorded(v))
 	uncomputed, err := k.isUncomputed(t.To)

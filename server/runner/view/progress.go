@@ -11,10 +11,17 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A view that only adds rows must neither repeat nor skip a row when it loses its circuit or its query is replaced. It therefore stores
-// its progress with its rows: its watermarks, and the events on which it has failed. saveProgress writes the progress in each step, and
-// handOverProgress passes it to a replacement. An empty circuit reads it with findProgress and continues with resume. See "Going on from
-// stored progress" in sql/ivm/DESIGN.md.
+// A view that only adds rows must neither repeat nor skip a row when it loses its operator state or its query is replaced. It therefore stores
+// its progress (viewstore.Progress) with its rows. The progress has three parts:
+//
+//   - The watermarks, which are encoded in Times together with the number of rows read from each input (ReadTimes, WriteTimes).
+//   - The records of late events, and of failing events, on which the query has failed (ReadEvents, AddEvents).
+//   - The stop, which is zero while the view runs. At is the Position up to which the view has processed all input, and Beyond counts the rows
+//     that it has emitted for later input. Interrupted says that the view stopped or lost its state, instead of being replaced while running.
+//     Failing says that it had failing rows that it did not skip, and Redefined that its query has been replaced since.
+//
+// saveProgress writes the progress in each step, and handOverProgress passes it to a replacement. For a circuit without state, findProgress
+// reads it, and resume builds the state from it. See "Going on from stored progress" in sql/ivm/DESIGN.md.
 
 // currentProgress is the zero Position. As an argument of ReadTimes or WriteTimes, it selects a view's latest stored watermarks. Any
 // other Position selects the copy that was kept for a replay of the definition at that Position.
@@ -185,8 +192,9 @@ type resumption struct {
 }
 
 // prefersResuming reports whether a view that has lost its state, and could be computed again, should resume from the stored progress r
-// instead. Resuming preserves the view's watermarks, which are stored nowhere else. The view does not resume if that would make it forget
-// a row on which its query has failed.
+// instead. Resuming preserves the view's watermarks, which are stored nowhere else, so it concerns only views with emit = 'on_window_close'
+// (Final) and views that follow an event time. The latter do not resume if that would make them forget a row on which the query has failed.
+// No view prefers to resume if its query was replaced, if missed input is gone, or if this step itself has emptied the circuit.
 func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 	v := k.v
 	if v.fillReason != stateLost || r.Redefined || r.lost || t.lostState {

@@ -11,8 +11,10 @@ import (
 )
 
 // This file brings a task's view in line with the catalog at the start of a step. redefine handles a step that creates, alters, replaces
-// or drops the view. adaptToInputs runs in every step that is not skipped, and handles what has happened to the view's inputs. Either may
-// call open, which leaves the circuit empty. Task.compute then computes the state from all input rows.
+// or drops the view, and calls start if the view needs a new circuit (its incremental operators). The circuit comes from the backfill, which
+// has computed the view before its definition committed, or else from open. adaptToInputs runs in every step that is not skipped, handles
+// what has happened to the view's inputs, and may call open too. open leaves the circuit empty, and Task.compute then computes its state from
+// all input rows. The write batch b is nil in a step that writes nothing, as when the step is replayed and its writes are already stored.
 
 // redefine applies t.Definition, which creates, alters, replaces or drops the task's view. A view that is new or has a new query takes
 // over the circuit of its backfill, or starts with an empty circuit if there is no backfill.
@@ -75,8 +77,10 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if err := k.rows.Define(ctx, b, before, rel); err != nil {
 		return err
 	}
-	// Without a backfill, the circuit is empty and is computed later. These fields tell that computation which stored rows it must keep. A view
-	// with emit = 'on_window_close' (Final) keeps its closed windows, and any view inherits the rows that cannot be computed again.
+	// Without a backfill, the circuit is empty and is computed later. These fields tell that computation which stored rows it must keep. It keeps
+	// the closed windows of an old view with emit = 'on_window_close' (Final), unless the definition predates that rule (StreamSemantics). Any
+	// view inherits the rows that cannot be computed again. Other rows of a replaced query are discarded, unless the new view is Final or has a
+	// temporal join.
 	if !adopted {
 		v.fillReason, v.definedAt = k.findFillReason(rel, old, t), t.To
 		v.keepsClosedWindows = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics

@@ -10,8 +10,13 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
-// After a crash the stores are at different Positions, so a view's stored rows may be ahead of the step that is replayed. This file handles
-// such steps: it supplies the view's changes from its store (emitStoredChanges), and fills its circuit without writing rows again (refill).
+// After a crash the stores are at different Positions, so a view's stored rows may already include the step that is replayed. This file
+// handles such a step for a view whose circuit (its incremental operators) is not running:
+//
+//   - emitStoredChanges reads the view's changes from its store, for the views that read it. readsUnrecorded tells such a reader that an
+//     input cannot supply its changes in this way.
+//   - If a definition in the step has emptied the circuit (isDefinedIn), refill computes the state from all input rows, but writes no rows.
+//     It keeps that state only if the computed rows match the stored rows (agreesWithStored).
 
 // readsUnrecorded reports whether v reads a view whose changes a replay cannot obtain. Such an input has no running circuit, and its
 // changes cannot be read from its stored rows either (emitStoredChanges). That applies to a downsampling view with a retention, whose

@@ -29,11 +29,10 @@ import (
 // This file handles the split of a shard into several smaller shards. Each new shard starts with a copy of the old shard's stores, and
 // removes what belongs to the other new shards. planSplit chooses a method for each view, and CheckSplit uses it to refuse an impossible
 // split in advance. On a new shard, BeginDivision divides the streams, and Division.Divide then divides the rows and the state of each
-// view.
+// view. From then on, restrictInherited keeps a view that has inherited its whole state from emitting the rows of other shards.
 
-// inheritance is the way in which a sharded view is divided when its shard is split. Each new shard, a child, begins with the stores of
-// the larger shard, its parent. Before its first tick the child removes what belongs to its siblings. A circuit's state cannot be divided
-// by key, so there are three choices: the state is computed again, every child keeps all of it, or only one child, the heir, keeps it.
+// inheritance is the way in which a sharded view is divided when its shard is split. The state of a circuit (the view's incremental
+// operators) cannot be divided by key, so the state is computed again, kept whole by every new shard, or kept whole by only one of them.
 type inheritance uint8
 
 const (
@@ -91,7 +90,9 @@ func (o *Env) planSplit(from *viewstore.Reading) (map[delta.RelationID]inheritan
 	return inheritances, nil
 }
 
-// followsFromStoredInputs reports whether computing a view again would give the rows that it has.
+// followsFromStoredInputs reports whether computing a view again would give the rows that it has. If its rows may depend on when they were
+// computed (dependsOnPast), the view must be running, must have no rows that even complete inputs cannot reproduce (hasFixedRows), must not
+// have read events that have since expired, and must not keep the results of a downsampling input's expired time buckets.
 func followsFromStoredInputs(v *view, from *viewstore.Reading) bool {
 	if !v.dependsOnPast(from.Catalog) {
 		return true
@@ -113,7 +114,8 @@ func lacksEvents(v *view, from *viewstore.Reading) bool {
 
 // findHeirObstacle returns the reason why a view's whole state cannot go to a single new shard of a split (the heir), or "" if it can.
 // The rows of the view's input views may move to the other new shards, which may retract them later. The heir must therefore be able to
-// retract those rows from its state at the time of the split.
+// retract those rows from its state at the time of the split. It cannot if the view has emit = 'on_window_close' or a temporal join, or if
+// the input has stopped, still has expired time buckets in its state (HoldsHidden), or has aggregates that are never retracted (Growing).
 func (o *Env) findHeirObstacle(v *view, inheritances map[delta.RelationID]inheritance) string {
 	for _, id := range v.inputs {
 		k := o.Neighbours.Find(id)

@@ -18,8 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file defines what the scheduler (package maintain) and a view's Task exchange. The scheduler fills in a Step, which covers one or
-// more ticks and ends at a Frame. Task.Take passes the inputs' changes in those ticks to the view's circuit, writes the view's rows, and
+// This file defines what the scheduler (package maintain) and a view's Task exchange. A Position identifies one append to the log, and a
+// tick is the changes of the appends between two Positions. The scheduler fills in a Step, which covers one or more ticks and ends at a
+// Frame. Task.Take passes the inputs' changes in those ticks to the view's circuit (its incremental operators), writes the view's rows, and
 // sets the Step's Result. The changes themselves are not in the Step: the task reads them from the changes.Buffer, and adds its own output
 // there for the views that read it.
 
@@ -51,7 +52,7 @@ type Frame struct {
 // Ticks are the ticks in (From, To].
 type Ticks struct{ From, To schedule.Tick }
 
-// Step is the work of a task on the changes between two Positions.
+// Step is the work of a task on the changes between two Positions. Records is the number of log records between them.
 type Step struct {
 	Ticks    Ticks
 	Frame    *Frame

@@ -9,9 +9,11 @@ import (
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 )
 
-// This file computes an append-only view whose circuit is empty, as after a replacement or a lost checkpoint. Other views and publications
-// may have seen its stored rows, so it tries to append only the rows that are missing. Where the stored rows cannot be continued, it
-// replaces them all, and the views that read them are computed again too.
+// This file computes an append-only view (a "stream" in the names here) whose circuit has no operator state, as after a replacement or a lost
+// checkpoint. Other views and publications may have seen its stored rows, so it tries to append only the rows that are missing. Where the
+// stored rows cannot be continued, it replaces them all, and the views that read them are computed again too. computeStream chooses the
+// method and computes the rows, and fillStream calls it and writes them. A view's progress is the watermarks that are stored with its rows,
+// which say how much input those rows reflect.
 
 // errRowsLost stops a view whose stored rows are gone and cannot be computed again.
 var errRowsLost = errs.New(errs.Unavailable, "the column store has lost some of its rows, which cannot be computed again: restore a backup, or create the view again")
@@ -41,8 +43,8 @@ func (k *Task) fillStream(ctx context.Context, t *Step, b *viewstore.Batch) erro
 	}
 	// Replacing all rows emits no retractions. The views that read this view are told instead to compute themselves again.
 	t.noteFilled(v, true)
-	// Unless the replacement is only due to a definition in a step without input, the view's earlier changes become unreadable. A publication
-	// could not tell the new events from those that it has already sent.
+	// The view's earlier changes become unreadable (isLost), because a publication could not tell the new events from those that it has already
+	// sent. The exception is a step that commits a new definition and has no input rows.
 	isLost := v.definedAt != t.To || t.hasRows(v)
 	if err := k.rows.Restart(ctx, b, isLost); err != nil {
 		return err
@@ -64,7 +66,8 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	if err != nil {
 		return false, err
 	}
-	// incomplete means that the column store has lost some of the view's rows, and lacksInput that input rows have expired.
+	// incomplete means that the column store has lost some of the view's rows, and lacksInput that input rows have expired. The stored rows
+	// cannot be computed again if they come from an earlier query (KeepsRows), are closed windows (Final), or have begun to expire.
 	incomplete := k.rows.IsIncomplete()
 	lacksInput := v.program.LacksInput(from.Expiry)
 	hasExpiredRows := h.First > 0 && v.rel.Expires()
@@ -83,6 +86,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 	}
 	isFinalWithoutRows := h.Next == 0 && v.keepsClosedWindows && v.rel.Final
 	switch {
+	// On a member of a cluster, the computed rows might differ from those of the other members.
 	case k.mayDiverge(t, from):
 		return false, errDiverges
 	case keepsStored && incomplete:

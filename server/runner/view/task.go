@@ -13,10 +13,15 @@ import (
 	"github.com/miracledb/miracledb/views/heap"
 )
 
-// This file runs one step of a view. Take calls advance, which skips a step that does not affect the view. Otherwise apply does the work:
-// it applies a new definition, steps a running circuit or computes an empty one, and stores the rows, the faults (rows on which the query
-// fails) and the watermarks. All writes go into one batch of the heap, the key-value store that has the views' rows. Take then makes the
-// rows readable, and reports the result. In a replay the heap may already contain the step's writes, and the batch is then nil.
+// This file runs one step of a view, which covers the changes of its inputs between two log Positions. Take calls advance, which skips a step
+// that does not affect the view (trySkip). Otherwise apply does the work: it installs the view's new definition if the step has one, passes the
+// changes to a running circuit (the view's incremental operators) or computes an empty circuit from all input rows, and stores the rows, the
+// faults (rows on which the query fails) and the watermarks. All writes go into one batch of the heap, the key-value store that has the views'
+// rows. In a replay the heap may already contain the step's writes, and the batch is then nil. Take then makes the rows readable, and reports
+// the result.
+//
+// A gap (heap.Unknown) is an interval of Positions for which the view's stored rows are out of date. findGap returns the cause that applies at
+// the end of a step, openGap returns the cause that is already recorded, and noteGap updates the record.
 
 // Task maintains one materialized view, or runs one backfill. It has one owner at a time: the worker that takes its step, or whoever has
 // claimed it from the scheduler between two steps. Only the owner may call a method, unless the method says otherwise.
@@ -149,6 +154,7 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	if t.Definition != nil || k.splitBatch != nil || t.expires(v) {
 		return false, nil
 	}
+	// The step may empty the circuit, or a change of the faults of an input view may make this view unreadable or readable again.
 	if mayChangePhase := k.isReopenedBy(t) || k.mayChangeFailure(t); mayChangePhase {
 		return false, nil
 	}
@@ -191,6 +197,7 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if err := k.stepCircuit(ctx, t, b); err != nil {
 		return err
 	}
+	// If a replay does not produce the step's output with the circuit, the views that read this view (IsRead) get it from the stored rows.
 	isAlreadyStored := b == nil && !k.o.WithoutViews
 	hasCircuitOutput := wasRunning && k.v.isRunning()
 	if isAlreadyStored && t.IsRead && !hasCircuitOutput {

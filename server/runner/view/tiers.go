@@ -17,13 +17,14 @@ var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it w
 	"and its rows are neither groups nor events that can be continued: restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
 // A tier is a view that downsamples its input into time buckets. A coarser tier, such as daily totals, reads a finer tier, such as hourly
-// totals, and keeps the results of buckets that have expired from the finer tier. The finer tier's ordinary changes do not carry that
-// history, so this file does two things:
+// totals, and keeps the results of buckets that have expired from the finer tier (Program.Keeps). The finer tier's ordinary changes do not
+// carry that history. That matters at a fill, which computes the state of a view's circuit (its operators) from all input rows:
 //
-//   - It links the program of a coarser tier to the programs of its finer tiers (linkFinerTiers).
-//   - When a view has been computed from all its input rows, noteFilled describes that in a fillReport. Each view that reads it then
-//     decides in resetAfterInputFill whether it must be computed again too. The same report tells that an append-only view has replaced
-//     all its rows.
+//   - linkFinerTiers links the program of a coarser tier to the programs of its finer tiers. Before a fill, prepareFill uses the links to
+//     fetch the expired buckets that the finer tiers still have.
+//   - After a fill, noteFilled describes it in a fillReport. Each view that reads the filled view then decides in resetAfterInputFill whether
+//     it must be filled too. The same report tells that an append-only view has replaced all its rows.
+//   - needsCheckpoint tells whether a later fill might give other rows, so that the state must be saved instead.
 
 // linkFinerTiers links the view's program to the programs of the downsampling views that it reads, if the view keeps the results of their
 // expired time buckets. An input that has stopped is linked as nil.

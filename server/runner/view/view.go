@@ -78,7 +78,7 @@ type view struct {
 
 	// recentWorkMemory estimates the working memory of recent steps.
 	recentWorkMemory limit.Bytes
-	// gaveUpOnMemory is set once a backfill or a verification has waited in vain for other steps to free memory. It does not ask again.
+	// gaveUpOnMemory is set once a backfill or a verification has waited in vain for other steps to free memory. It does not wait again.
 	gaveUpOnMemory bool
 	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
 	lacksExpired bool
@@ -152,8 +152,8 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 	v.account.ResetPeak()
 	v.stepErr = v.runGuarded(ctx, func(ctx context.Context) (err error) {
 		m.Ahead = v.role == backfilling
-		// m.Shared marks a step that all members of a cluster take. It is cleared for the steps of a backfill and for the step that applies the
-		// view's definition, because a member that has run no backfill does not take those steps.
+		// m.Shared marks a step that all members of a cluster take. It is cleared for the steps of a backfill (m.Ahead) and for the step that
+		// commits the view's definition (sharedFillAt), because a member that has run no backfill does not take those steps.
 		m.Shared = m.Shared && !m.Ahead && v.sharedFillAt != to
 		// For the same steps, an event on which the query fails is not kept for a corrected query.
 		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.sharedFillAt != to
