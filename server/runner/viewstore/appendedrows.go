@@ -21,13 +21,18 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file stores the rows of a view that only adds rows. Two stores are involved: the heap of views, which is the key-value store to
-// which each step of a view commits atomically, and the column store. The rows are numbered in order by ordinals, and the view's head is
-// the range of ordinals that it has.
+// This file stores the rows of an append-only view. The rows are numbered in order by ordinals, and the view's head is the range of
+// ordinals that it has. A row can be in three places:
+//
+//   - The journal has the newest rows. It is in the heap, the key-value store to which each step (one update of a view) commits atomically.
+//   - The column store has the rows that statements read. Publish (columncopy.go) copies them there after the commit.
+//   - While the view has indexes (Relation.InHeap), the heap also has an indexed copy of all rows. The methods write and copyOldest maintain it.
+//
+// Write adds rows through the journal. Stage, which is for a view whose definition has not committed yet, bypasses the journal. Expire,
+// Filter and Restart remove rows by advancing head.First, and Publish then trims the column store.
 
-// appendedRows implements Rows for an append-only view. A step first writes its rows to a journal in the heap, the key-value store of the
-// views, in the same batch as the view's Position and its records of failing rows. After the commit the rows are copied to the column
-// store, where all statements read them, and the next checkpoint removes them from the journal. The column store flushes the heap before
+// appendedRows implements Rows for an append-only view. A step writes its rows to the journal in the same batch as the view's Position and
+// its records of failing rows. The first checkpoint after Publish removes them from the journal. The column store flushes the heap before
 // it flushes itself, so the heap's Position alone decides which rows survive a crash, as it does for all other views.
 type appendedRows struct {
 	// indexedRows keeps a second copy of the rows in the key-value store while the view has indexes, because index entries can refer only to
@@ -73,7 +78,8 @@ func (a *appendedRows) Define(ctx context.Context, b *Batch, before, after *cata
 	// The copy in the key-value store must be rewritten if the view gains columns. A row without a primary key is stored under its own
 	// encoding, which changes with the columns.
 	keepsCopy := hadCopy && after.InHeap() && len(before.Columns) == len(after.Columns)
-	// An old copy that is not kept is removed: row by row if the last line of this method writes it again, and otherwise as a whole.
+	// An old copy that is not kept is removed. If the view still has indexes, the rows are removed one by one, and the final call of copyOldest
+	// adds them again. Otherwise the copy is dropped as a whole.
 	switch {
 	case err != nil || !hadCopy || keepsCopy:
 	case after.InHeap():
@@ -150,6 +156,7 @@ func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
 	return a.head.write(b, a.rel.ID)
 }
 
+// Expire implements Rows. The variable before is the ordinal of the first row that survives.
 func (a *appendedRows) Expire(ctx context.Context, b *Batch, expiration columnar.RelationChange) (bool, error) {
 	a.beginChange(b.Position())
 	before, err := a.findExpiredBefore(expiration, b)
@@ -280,6 +287,7 @@ func (a *appendedRows) Snapshot(at log.Position, _ *version.Version) (*heap.Snap
 	return journal, columns, nil
 }
 
+// Changes implements Rows. It reads the rows from the journal, and continues at the entry where the previous call stopped.
 func (a *appendedRows) Changes(from, to log.Position, yield func(delta.Delta) error) error {
 	c := tick.NewChanges(a.rel)
 	err := scanJournal(a.o.Views, a.rel.ID, a.replayedUntil, func(h entryHeader, chunk []byte) error {

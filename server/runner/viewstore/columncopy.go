@@ -83,6 +83,7 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
+// copyJournal copies the rows that the column store lacks from the journal to that store.
 func (a *appendedRows) copyJournal(ctx context.Context) error {
 	b := row.NewBuilder(nil, a.schema)
 	defer b.Release()
@@ -156,7 +157,8 @@ func (s *Store) findAppended() error {
 	for _, id := range columns.Relations() {
 		of, _ := columns.Relation(id)
 		h, known := heads[id]
-		// The ids alone do not prove that the rows belong to this view, because a backfill that failed may have used the same id.
+		// of.Derived is set for the rows of an append-only view. The id alone does not prove that they belong to this view, because a failed
+		// backfill may have used the same id. Birth, the Position at which the rows were created, must therefore match too.
 		isCopyOfView := of.Derived != nil && known && of.Derived.Birth == h.Birth
 		if isCopyOfView {
 			copied[id] = of.Derived.Next

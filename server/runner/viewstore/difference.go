@@ -17,9 +17,9 @@ import (
 // When a view is computed again, the stored rows are subtracted from the result, so that only what differs is written and passed on. A
 // Difference computes that, and also buffers the output of a step that is too large for memory.
 
-// Difference is a set of weighted rows (a Z-set) of a view, which spills to disk when it is large. Each entry consists
-// of the row's key, the encoded row, and the key's length in four bytes. Entries are sorted, so the old and the new row
-// of a key are adjacent.
+// Difference is a set of weighted rows (a Z-set) of a view, which spills to disk when it is large. The rows are the entries of a
+// spill.Tally, which sorts its entries, sums the weights of equal ones, and omits those whose sum is zero. Each entry consists of the row's
+// key, the encoded row, and the key's length in four bytes, so the old and the new row of a key are adjacent.
 type Difference struct {
 	o      *tick.Options
 	rel    *catalog.Relation
@@ -28,7 +28,7 @@ type Difference struct {
 	tally  *spill.Tally
 	entry  []byte
 	// Ordered makes the Difference preserve the order in which rows are added, for a view whose rows are never retracted. Each row's key is
-	// then its sequence number, which comes from the counter added.
+	// then its sequence number. The field added has the last such number.
 	Ordered bool
 	added   uint64
 }
@@ -68,6 +68,7 @@ func (d *Difference) Subtract(ctx context.Context, from *Reading) error {
 	})
 }
 
+// AddStored adds one row that is already encoded, in the form in which ScanStored yields it.
 func (d *Difference) AddStored(key, encoded []byte, weight int64) error {
 	d.entry = binary.BigEndian.AppendUint32(append(append(d.entry[:0], key...), encoded...), uint32(len(key)))
 	return d.tally.Add(d.entry, weight)

@@ -20,8 +20,12 @@ import (
 )
 
 // This file maintains the index entries of a view. A view cannot refuse a row, so its indexes accept every row: each entry ends with the
-// row's key, even in a unique index. A violation is instead stored as a fault of the view, and queries of the view fail for as long as
-// the fault exists. There are two kinds: a duplicate in a unique index, and a row on which an index expression fails.
+// row's key, even in a unique index. A violation is instead stored as a fault, which is a record that makes queries of the view fail for as
+// long as it exists. There are two kinds: a duplicate in a unique index, and a row on which an index expression fails.
+//
+// The method edit takes the change of one row. It calls change for an insertion or a deletion, which calls put for each index. For a row
+// that is updated it calls update for each index. Both put and update end in write, which stores or deletes the entries. A row's weight is the
+// number of copies that are added, and is negative for a removal.
 
 // These are the kinds of index violation. The kind is the first byte of the identity from which addFault computes a violation's key.
 const (
@@ -176,6 +180,7 @@ func (w *indexWriter) count(x *catalog.Index, r row.Row, value []byte, weight in
 	return w.addFault(x, append([]byte{duplicateValue}, value...), fault, more)
 }
 
+// addFault adds weight to the count of the fault f of the index x. identity distinguishes f from the index's other faults.
 func (w *indexWriter) addFault(x *catalog.Index, identity []byte, f version.Fault, weight int64) error {
 	w.b.ChangesFaults = true
 	f.Relation = w.rel.ID
@@ -184,6 +189,7 @@ func (w *indexWriter) addFault(x *catalog.Index, identity []byte, f version.Faul
 	return err
 }
 
+// describe formats the given columns or index expressions of r for an error message. A negative element of places refers to an expression.
 func (w *indexWriter) describe(places []int, r row.Row) string {
 	var names []string
 	var types []row.Type

@@ -31,12 +31,17 @@ const (
 
 var errUnread = errors.New("the view changes much and no query reads its mirror")
 
-// mirror keeps a copy of a view's rows in a column store, for DuckDB, the analytical engine. The copy is built while the view keeps
-// changing. Between the view's steps, the method fill copies rows in key order from the heap, the key-value store that has the view.
-// During steps, the method apply copies the circuit's output for the keys that fill has already passed.
+// mirror keeps a copy of a view's rows in a column store, for DuckDB, the analytical engine. The view itself is in the heap, a key-value
+// store, and keeps changing while the copy is built. Three methods change the mirror:
 //
-// A row's key in the mirror is its key in the heap followed by an ordinal, which distinguishes the duplicate rows of a view that has no
-// key.
+//   - fill makes the initial copy. It reads the heap in key order, one batch at a time, between the view's steps.
+//   - apply copies the view's change during a step, but only for the keys that fill has already passed.
+//   - catchUp brings a mirror that a checkpoint has saved up to date after a restart.
+//
+// Each of them collects its changes with setRowCount, and passes them to the column store with write.
+//
+// If a view has no key, the heap stores each distinct row once, with the number of its copies, whereas the mirror stores every copy. A row's
+// key in the mirror is therefore its key in the heap followed by an ordinal, which numbers the copies from 0.
 type mirror struct {
 	o   *tick.Options
 	all *mirrors
@@ -86,8 +91,8 @@ func (m *mirror) publish(v *version.Version) error {
 	return nil
 }
 
-// apply applies the circuit's output d to the mirror. enc.edits must hold the encoding of d, and must already be written
-// to b.
+// apply applies d, the change of the view in one step, to the mirror. enc.edits must hold the encoding of d, with one edit for each key, and
+// must already be written to b. enc.origins has the index in d of each edit's row.
 func (m *mirror) apply(enc *encoder, d delta.Delta, b *Batch) error {
 	if m.wasRead.Swap(false) {
 		m.changeBudget = unreadFactor*m.o.Views.Stats(m.rel.ID).Rows + unreadPieces*int64(m.o.PieceRows())
@@ -231,6 +236,7 @@ func (m *mirror) appendDecoded() { m.rows.AppendRow(m.decoded) }
 // replaced when now is 1, and deleted when now is 0.
 func (m *mirror) setRowCount(key []byte, before, now int64, size int, appendRow func()) error {
 	if m.rel.Keyed() {
+		// The loop below then runs once, for the ordinal 0. Writing a key that the mirror already has replaces its row.
 		before = 1 - now
 	}
 	for ordinal := max(min(before, now), 0); ordinal < max(before, now); ordinal++ {

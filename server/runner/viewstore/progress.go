@@ -19,10 +19,14 @@ import (
 
 // Progress says how much of its input the stored rows of a view reflect, so that the view can resume from them without a checkpoint. It
 // is stored as an internal index of the key-value store that has those rows, so it is written in the same batch and needs no undo
-// records: see docs/internals/format/heap.md.
+// records: see docs/internals/format/heap.md. That index has three kinds of data:
 //
-// It has two halves. ReadTimes and WriteTimes handle the Stop and the watermarks, which are overwritten. ReadEvents and AddEvents handle
-// the records of failing and late events, which accumulate.
+//   - The Stop and the field Times, which encodes the watermarks and the number of rows read from each input. WriteTimes overwrites them.
+//   - The fields Failed and LatePoints, to which AddEvents adds. Failed counts the events on which the query has failed. A late point has
+//     the watermarks at a point of the input where late rows arrived, so that a replay treats the same rows as late.
+//   - The gap start, which is not a field. It is the Position after which the stored aggregates of a view that is not running lack input.
+//
+// When a view resumes, Reading.CountAfter, at the end of this file, tells it how many input rows it has missed.
 type Progress struct {
 	Stop
 	ivm.Progress
@@ -31,7 +35,8 @@ type Progress struct {
 // Stop records where a view stopped. It is zero for a running view, because the Position of its stored rows already says which input it
 // has processed. An idle view therefore writes nothing.
 type Stop struct {
-	// At is the Position up to which the view has processed all input. Beyond counts the rows that it has emitted for later input.
+	// At is the Position up to which the view has processed all input. Beyond counts the rows that the view had already emitted for later
+	// input, in the step that it did not complete.
 	At     log.Position
 	Beyond int64
 	// Interrupted says that the view stopped or lost its state, as opposed to being replaced while it was running.
@@ -77,8 +82,7 @@ func ReadTimes(from heap.Reader, view delta.RelationID, at log.Position) (*Progr
 	return p, nil
 }
 
-// ReadEvents reads the parts of p that ReadTimes leaves out: the events on which the view has failed, and the late points. A late point
-// has the watermarks at a point of the input where late rows arrived, so that a replay treats the same rows as late.
+// ReadEvents reads the parts of p that ReadTimes leaves out: the events on which the query has failed, and the late points.
 func (p *Progress) ReadEvents(from heap.Reader, view delta.RelationID) error {
 	p.LatePoints, p.Failed = map[uint16][]byte{}, map[ivm.EventID]int64{}
 	it := from.IndexScan(progressIndex(view), nil, nil, false)
@@ -166,6 +170,7 @@ func DeleteGapStart(b *Batch, view delta.RelationID) error {
 // CountAfter returns the number of rows that a stream or an append-only view has received after the given Position. lost is true if some
 // of those rows are no longer stored, or if all rows of the view have been replaced since.
 func (r *Reading) CountAfter(ctx context.Context, rel *catalog.Relation, after log.Position) (count int, lost bool, err error) {
+	// h is the range of row numbers [First, Next) that an append-only view has. It stays zero for a stream.
 	var h head
 	if rel.AppendOnly {
 		h, err = r.HeadOf(rel.ID)

@@ -19,8 +19,9 @@ import (
 )
 
 // This file has two jobs. The first is to read streams and append-only views as of a Reading's Position. Their stores have no undo records,
-// so when a store is ahead, as in a replay, the later rows are recognized by their Positions and left out. The newest rows of an append-only
-// view may be only in its journal in the heap of views, and not yet in the column store.
+// so when a store is ahead (Reading.Ahead), as in a replay, the later rows are recognized by their Positions and left out. The rows of an
+// append-only view are numbered consecutively, and its head is the range [First, Next) of the numbers that exist. Its newest rows may not be
+// in the column store yet, but only in its journal, which is in the key-value store of the views.
 //
 // The second job is to tell a view that is computed from these relations whether their retention has removed rows (Expiry and
 // HasExpiredSince).
@@ -173,8 +174,9 @@ func (r *Reading) Expiry(stream *catalog.Relation, column int) (newest int64, ha
 }
 
 // mayHaveLostRows reports whether rows may have expired from a stream or an append-only view that is absent from the column store. A
-// relation enters that store with its first row, so an absent relation has normally lost nothing. Earlier releases assumed the opposite,
-// and a replay of their definitions must do so too.
+// relation enters that store with its first row, so an absent relation has normally lost nothing. The exception is a definition whose rules
+// are older than catalog.WatermarkSemantics: those rules assume that rows were lost, and a replay must assume the same. The version of the
+// rules is in the field Mapping for a stream, and in the field Semantics for a view.
 func (r *Reading) mayHaveLostRows(rel *catalog.Relation) bool {
 	if rel.Kind == catalog.Stream {
 		return rel.Mapping < catalog.WatermarkSemantics

@@ -23,6 +23,10 @@ import (
 
 // A view that is computed from its inputs must read them all as of one Position, although they are in different stores: tables and most
 // views in heaps (key-value stores), and streams and append-only views in the column store. This file hides those differences.
+//
+// ReadingOf, ReadViews and ReadPast create a Reading. ScanInput reads any relation, and chooses one of four scans: scanRows for a heap,
+// ScanColumns for a stream, scanEarlierEvents for a stream whose store may be ahead, and scanAppended for an append-only view. They all
+// yield Arrow batches, whereas ScanStored yields the encoded rows of a heap, and EachStored yields single decoded rows.
 
 // Reading gives read access to all relations as of the Position At, whichever store they are in.
 type Reading struct {
@@ -42,6 +46,7 @@ type Reading struct {
 	WithoutEvents bool
 }
 
+// ReadingOf returns a Reading of v, a snapshot of the whole database.
 func ReadingOf(v *version.Version) *Reading {
 	rowsOf := func(id delta.RelationID) heap.Reader { return v.View(id).Rows() }
 	columnsOf := func(id delta.RelationID) (*columnar.Relation, bool) { return v.ColumnSnapshot(id).Relation(id) }
@@ -168,6 +173,7 @@ func (r *Reading) scanRows(ctx context.Context, rel *catalog.Relation, columns [
 			one = picked
 		}
 		b.AppendRow(one)
+		// A relation without a key stores equal rows once, with a weight that counts them. In other relations every weight is 1.
 		if !rel.Keyed() {
 			weights = append(weights, weight)
 		}

@@ -21,8 +21,9 @@ const (
 	hashBytes        = 16 // the length of a result of hashRow
 )
 
-// Sequence collects, in order, the result of an append-only view that is computed within one tick. It spills to disk when it is large.
-// Match compares it with the stored rows, so that only the new rows need to be written.
+// Sequence collects, in order, the result of an append-only view that is computed within one tick. Add collects the rows, Match optionally
+// compares them with the stored rows, and EmitPieces yields those that still need to be written. The data is in two values of spill.Tally,
+// a type that sorts byte strings, sums the weights of equal ones, and spills to disk when it is large.
 type Sequence struct {
 	o      *tick.Options
 	rel    *catalog.Relation
