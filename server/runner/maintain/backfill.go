@@ -17,8 +17,11 @@ import (
 )
 
 // A backfill computes a new or replaced view in a task of its own, before the definition commits, so that the computation holds up no other
-// work. This file starts that task for the defining statement and waits until it has caught up. The tick with the definition hands the
-// result to the view's own task (takeBackfill). If the transaction fails instead, the backfill is abandoned.
+// work. A task is what the scheduler runs for one view. It advances in steps, each of which processes some ticks (batches of appends).
+//
+// The defining statement calls Views.Backfill, which has startBackfill create the task, and waits until the task has caught up. The tick with
+// the definition hands the result to the view's own task (takeBackfill). If the transaction fails instead, Views.release calls abandon. A
+// view that gets no backfill may get a dry run instead (tryFill). Try and FindStop serve statements that replace a view.
 
 const (
 	// releaseTimeout is how long a statement waits for the goroutine that applies the ticks to clean up after its backfill.
@@ -120,7 +123,8 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
 	// An append-only view does not reuse another view's state, because that state would yield the rows in another order than the input has.
-	// The donor is the view with the same id, or else must have no ticks left to process. Held makes it wait while its state is copied.
+	// Any other view reuses the donor's state if the donor has the same id or has no ticks left to process. Held makes the donor wait while
+	// its state is copied.
 	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.scheduled.Awake()) {
 		inherited = donor.Task
 		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.scheduled, Held: true})
@@ -158,6 +162,7 @@ func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 		return nil
 	}
 	k := s.mu.backfills[i]
+	// The result is of no use if the committed definition is not computed in the same way as the definition of the backfill.
 	if !k.Fill.Rel.SameRows(rel) {
 		k.Fill.Cancel()
 	}

@@ -11,10 +11,13 @@ import (
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
-// The members of a cluster divide the log into ticks independently, but a subscriber must be able to resume on any of them. They
-// therefore agree on shared cuts, which are appends at which every member ends a tick. Any append to catalog.TimeTopic or to the catalog
-// is a cut, and this file has the leader append cuts regularly. A cut in catalog.TimeTopic also carries the leader's decisions
-// (tick.Orders), such as which rows expire, so that all members act alike.
+// The members of a cluster divide the log into ticks (batches of appends) independently, but a subscriber must be able to resume on any of
+// them. They therefore agree on shared cuts, which are appends at which every member ends a tick. Any append to catalog.TimeTopic or to the
+// catalog is a cut, and this file has the leader append cuts regularly (appendCutIfDue). A cut in catalog.TimeTopic also carries the leader's
+// decisions (tick.Orders), such as which rows expire, so that all members act alike.
+//
+// A view processes one or more ticks in a step, and must end a step at each cut, unless the cut's orders exempt the view as too slow. A full
+// cut is one that exempts no view.
 const (
 	// cutEvery is the usual minimum time between two shared cuts, the appends at which all members end a tick. Each cut costs a log record
 	// and a step of every changed view. The shorter awaitedCutEvery therefore applies only while appends arrive and some reader waits for
@@ -118,13 +121,14 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 	if since := time.Since(cuts.submittedAt); since < interval {
 		return interval - since
 	}
-	// slow has the views that may be exempted from this cut. blocking is the longest step among the slow views that cannot be, and delays the cut.
+	// slow has the views that may be exempted from this cut. blocking is the duration of the longest step among the slow views that cannot be
+	// exempted. The cuts are spaced so that those views keep up.
 	slow, blocking := c.o.scheduler.findSlowViews(interval)
 	if wait = cutSpacingFactor*blocking - time.Since(cuts.submittedAt); wait > 0 {
 		return min(wait, interval)
 	}
 	orders := tick.Orders{Expire: c.findExpirable(c.o.Clock.Now())}
-	// Rows expire only at a cut that exempts no view. An overdue expiration therefore cancels the exemptions, and otherwise exemptions replace it.
+	// Rows expire only at a full cut. If the expiration is overdue, no view is exempted. Otherwise a cut with exemptions omits the expiration.
 	if len(orders.Expire) > 0 && time.Since(cuts.lastFullCutAt) >= maxExpiryDelay {
 		slow = nil
 	}

@@ -103,15 +103,21 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	if !ok {
 		return false
 	}
-	// Final stands for emit = 'on_window_close', Temporal for a temporal join, and KeepsRows for rows of an earlier query. Staged and PartOf mark
-	// the views that merge and compute the shards' partial results. Holds is true if the view inspects the operator state of an input view.
+	// Three kinds of view cannot be exempted:
+	//
+	//   - A view that depends on the order of its input: it has emit = 'on_window_close' (Final) or a temporal join, or it is append-only.
+	//   - A view that depends on its past: it keeps the rows of an earlier query (KeepsRows), or it has a retention.
+	//   - A view that merges (Staged) or computes (PartOf) the partial results of shards.
+	//
+	// Nor can a view that inspects the operator state of an input view (Holds).
 	dependsOnOrder := rel.Final || rel.Temporal || rel.AppendOnly
 	dependsOnPast := rel.KeepsRows || rel.Expires()
 	usesPartialResults := rel.Staged() || rel.PartOf != 0
 	if dependsOnOrder || dependsOnPast || usesPartialResults || k.scheduled.Holds() {
 		return false
 	}
-	// Package exchange, which merges the shards' results, may read a sharded view at any shared cut, so such a view must not skip one.
+	// Spread is set for a sharded view. Package exchange, which merges the shards' results, may read such a view at any shared cut, so the view
+	// must not skip one.
 	if rel.Spread != nil && s.o.Versions.Keep > 0 {
 		return false
 	}

@@ -17,7 +17,13 @@ import (
 
 // The rows of streams and append-only views expire only on an order in the log (tick.Orders), which the node that writes the log appends. A
 // new view is computed from the rows that are left, so every member, replay and restore must remove the same rows at the same Position.
-// In a cluster the order is part of a shared cut (cuts.go).
+// This file has three jobs:
+//
+//   - It decides which rows expire (findExpirable). A single node appends the order with orderExpiration. In a cluster the order is part
+//     of a shared cut, an append at which all members end a tick (cuts.go).
+//   - It carries out the order when its tick (a batch of appends) is applied: orderedExpirations reads it, passViewExpirations hands it to
+//     the views whose own rows expire, and noteExpiredInputs tells the views whose input rows expire.
+//   - It lets a transaction that commits a definition keep rows from expiring (HoldRows).
 
 // orderExpiration appends an order to the log if rows are due to expire, and reports whether it has done so. It is for a node outside a
 // cluster.
@@ -40,6 +46,7 @@ func (c *source) orderExpiration(ctx context.Context, now time.Time) bool {
 func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 	orders := map[delta.RelationID]int64{}
 	for _, rel := range c.time.expiring {
+		// The relation is skipped while the column store has yet to apply some of its changes. Horizon is the cutoff that its retention gives.
 		if c.columns.IsBehind(rel.ID) {
 			continue
 		}
@@ -94,8 +101,8 @@ type expiredInput struct {
 	id   delta.RelationID
 }
 
-// noteExpiredInputs records the expirations that the newest tick f orders in the tasks of the views that read the affected relations. The
-// caller holds the mutex.
+// noteExpiredInputs finds the relations whose rows expire in the newest tick f, and records that tick in the task of each view that reads
+// one of them. The caller holds the mutex.
 func (s *scheduler) noteExpiredInputs(f *frame) {
 	for id := range f.Orders.Expire {
 		for reader := range s.mu.plan.Readers(id) {
@@ -112,6 +119,8 @@ func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
 	defer s.mu.Unlock()
 	for reader := range s.mu.plan.Readers(id) {
 		k := reader.Value
+		// A view awaits its computation from all input rows (its fill) if it has not stopped (Program) but has no state (Running). A view without
+		// an incremental form (isRecomputed) does not count. k.Fill is set for a backfill, which computes a view before its definition commits.
 		awaitsFill := !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed
 		if k.Fill != nil || awaitsFill || k.unsavedDefinition != 0 {
 			return true

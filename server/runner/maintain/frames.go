@@ -15,9 +15,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// A query needs all its views at one Position, although each view advances by itself, in steps over ranges of ticks. This file decides
-// where those steps end, prepares each step (prepare) and records its results (complete). It keeps a frame, the record of a tick's end,
-// for each tick at which a step can end. A step must not run past two kinds of frame, unless its view is exempt (exempt.go):
+// A query needs all its views at one Position, although each view advances by itself: its task takes steps over ranges of ticks (batches
+// of appends). The schedule, s.mu.plan, chooses each range. A task with k.Fill set is a backfill, whose view queries cannot see yet.
+//
+// This file keeps a frame, the record of a tick's end, for each tick at which a step can end. A new tick enters through advance and
+// addVersion. For each step, findStop limits the range, prepare builds the step and complete records its results. forgetPassed then frees
+// what all tasks have passed. A step must not run past two kinds of frame, unless its view is exempt because it is slow (exempt.go):
 //
 //   - A boundary ends a group, which is a series of ticks that may be merged into one step (groups.go).
 //   - A stop is a tick whose version is open, so that a query may read it. A version is the snapshot of the database at one Position.
@@ -158,6 +161,7 @@ func (s *scheduler) endGroup() {
 func (s *scheduler) pinForQueries(isCut bool, exemptTasks []*task) {
 	f := s.mu.newest
 	for k := range s.eachAwake {
+		// A definition that is not compiled yet may turn out to have no incremental form.
 		mayRunWholeQuery := k.isRecomputed || k.uncompiledDefinitions > 0
 		switch {
 		case slices.Contains(exemptTasks, k):
@@ -276,6 +280,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 		}
 		t.Inputs = append(t.Inputs, one)
 	}
+	// A step applies at most one new definition of the view, which is the definition in its last tick.
 	if len(k.definitions) > 0 && k.definitions[0].tick == ticks.To {
 		t.Definition, k.definitions = k.definitions[0].Definition, k.definitions[1:]
 	}
@@ -283,6 +288,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 		t.ExpiredInputs = append(t.ExpiredInputs, k.expiredInputs[0].id)
 		k.expiredInputs = k.expiredInputs[1:]
 	}
+	// IsRead tells the step whether another view needs its output. RelationAfter is the view's id after any new definition in the step.
 	if k.Fill == nil {
 		t.IsRead = s.mu.plan.IsRead(k.RelationAfter(&t.Step), ticks.To)
 	}
@@ -293,6 +299,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 // that are no longer needed, which the caller releases after unlocking.
 func (s *scheduler) complete(t *step) (unused []versionRef) {
 	k := t.planned.Task.Value
+	// The Outcome describes the view to the views that read it, and the State below describes it to queries.
 	if t.Outcome != nil {
 		k.addOutcome(t.Outcome, s.mu.plan.Passed())
 		// If the view was computed from all its input rows, the views that read it may have to be computed from the same snapshot. That snapshot
@@ -304,6 +311,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 	if t.Wrote {
 		k.wroteAt = s.mu.plan.Newest()
 	}
+	// If the step has dropped the view or has given it a new id, the State under the previous id (Before) is removed.
 	if d := t.Definition; d != nil && d.Before != d.ID() {
 		s.setState(d.Before, nil)
 	}
@@ -323,10 +331,13 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 		k.lastStepTimes = [2]time.Duration{k.lastStepTimes[1], time.Since(t.began)}
 	}
 	k.catchUp.noteStep(time.Now(), s.mu.plan.Newest()-t.Ticks.To)
-	// A Timed view must also step in ticks that change none of its inputs. If it can do without them for the time Quiet, an alarm wakes it instead.
+	// A Timed view must also take a step in ticks that change none of its inputs. If it needs no such step for the duration Quiet, those ticks
+	// do not wake it, and an alarm does so after that duration.
 	s.mu.plan.SetTimed(k.scheduled, t.Timed && t.Quiet == 0)
 	s.mu.alarms.set(k, t.Frame.Moment.Now, t.Quiet)
 	s.mu.plan.Finish(t.planned)
+	// The snapshot at the step's end now has the view. Announce wakes the queries that wait for it, and the task keeps it open instead of the
+	// previous snapshot.
 	if t.Version != nil {
 		t.Announce()
 		unused = append(unused, k.servedVersion)

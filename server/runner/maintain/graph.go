@@ -130,12 +130,15 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 		}
 	}
 	direct = append(direct, snap.PartialsOf(rel)...)
+	// events collects the inputs that only add rows, which are streams and append-only views.
 	var events []*catalog.Relation
 	for _, in := range direct {
+		// A view that is not materialized has no changes of its own.
 		if in.Kind == catalog.View {
 			continue
 		}
-		// A downsampling input with a retention must wait for this view's steps, because this view asks it which time buckets it still has.
+		// An input that has a retention but is not append-only is a downsampling view. It must wait for this view's steps, because this view asks
+		// it which time buckets it still has.
 		add(in.ID, in.Expires() && !in.AppendOnly)
 		// Arrivals is the pseudo-relation whose changes give the order of the appends to streams.
 		if in.Kind == catalog.Stream {
@@ -145,8 +148,9 @@ func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read
 			events = append(events, in)
 		}
 	}
-	// If the view reads several streams and one of them has no new events, that stream borrows the event time of the others. The view reads
-	// that time from the circuits of the append-only views between it and those streams, so those views must wait for this view's steps.
+	// A view uses event time if it has emit = 'on_window_close' (Final) or event-time columns. If it reads several streams and one of them has
+	// no new events, that stream borrows the event time of the others. The view reads that time from the circuits of the append-only views
+	// between it and those streams, so those views must wait for this view's steps.
 	usesEventTime := rel.Final || len(rel.EventTimes) > 0
 	if len(events) < 2 || !usesEventTime {
 		return inputs

@@ -11,8 +11,12 @@ import (
 )
 
 // A view that is behind catches up faster if it takes several ticks (batches of appends) in one step, but the step must fit into memory.
-// Consecutive ticks are therefore collected into groups with a bounded number of records and bytes. The end of a group is a boundary, at
-// which a step must end. A slow view may pass a boundary that it does not need itself: see findUnconcernedTasks.
+// addToGroup therefore collects consecutive ticks into groups with a bounded number of records and bytes. The end of a group is a boundary,
+// at which a step must end. There are two exceptions:
+//
+//   - A slow view with little input of its own may pass the boundary. findUnconcernedTasks finds the tasks of such views.
+//   - The limit on records (Options.Merging) changes over time. A boundary that exists only because of a limit is provisional, and widenGroup
+//     removes it if the two groups fit into one step later.
 
 // passedShare limits how much input a slow view may accumulate when it is exempt from ending a step with the other views. The limit is
 // 1/passedShare of the records that one step may merge, so that the view's step does not become much larger than usual.
@@ -47,6 +51,7 @@ func (c *source) addToGroup(t *tick.Tick, size int64) {
 	c.time.cellStart = t.CellStart
 	isReplayed := !c.o.ReplayEnd.Less(t.To)
 	switch {
+	// A tick of the replay at startup, like a tick that is not mergeable, never joins the group before it.
 	case isReplayed || !t.Span.IsMergeable:
 		s.endGroup()
 	case !entersCell && c.group.extend(c.o, next):

@@ -12,9 +12,14 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Old log records and undo records can be removed only when nobody needs them, and views.Holders is the registry of those needs. This file
-// registers the needs of the next replay, of the --history window and of views that are behind. It also passes the oldest need on to the
-// stores: as pins of the log, and as the undo floor, below which a heap discards its undo records.
+// Old log records and undo records (previous values of rows) can be removed only when nobody needs them. views.Holders is the registry of
+// those needs, each of which is called a hold. This file has three jobs:
+//
+//   - It registers the holds of the next replay, of the --history window for time-travel queries, of views that are behind, and of
+//     transactions that keep rows from expiring (registerHolds).
+//   - It passes the oldest holds on to the stores: as pins of the log (retainFrom), and as the undo floor, which is the Position below which
+//     a store discards its undo records (raiseUndoFloor).
+//   - It detects disk space that only another tick, which is a batch of appends, would free (reclaimableSpace).
 
 // These are the names under which this package registers, in views.Holders, which old records it still needs. viewsHolder is also the
 // name of the pin with which the log retains the records for the next replay.

@@ -18,8 +18,9 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file serves backups and the tools for a stopped server: it writes checkpoints on request, hard-links the stores' files as of a
-// checkpoint, and reads a version from stores that are not running.
+// This file serves backups, restores and the tools for a stopped server. It writes checkpoints on request (Checkpoint and SaveCheckpoint),
+// hard-links the stores' files as of a checkpoint (Link), and reads a snapshot from the stores of a stopped server (StoredVersion). It also
+// chooses where the ticks, which are batches of appends, end in the replay after a restore (findRestoredTickEnds).
 
 // Folders names one directory for each store: the tables, the views' rows, the column store, and the checkpoint of the views' circuits.
 type Folders struct{ Tables, Views, Columnar, Circuits string }
@@ -119,9 +120,10 @@ func (o *options) findRestoredTickEnds(from log.Position) (cuts []log.Position) 
 	return cuts
 }
 
-// SaveCheckpoint replaces the checkpoint with one at the newest Position. Recovery must be over. It fails if one of the given views has
-// not been computed, because such a view still has its earlier rows. The result computed is a Position by which all the given views had
-// their new rows. A replay may compute a view later than in the tick of its definition, so the definition's Position does not tell that.
+// SaveCheckpoint replaces the checkpoint with one at the newest Position. Recovery must be over. Unlike Checkpoint, it fails if one of the
+// given views has not been computed under its current definition, because such a view still has its earlier rows. It returns a Position by
+// which all the given views had been computed. The Positions of their definitions cannot serve for that, because a replay may compute a view
+// in a later tick.
 func (r *Views) SaveCheckpoint(ctx context.Context, views []delta.RelationID) (computed log.Position, err error) {
 	if r.o.WithoutViews {
 		return r.o.ReplayEnd, view.ErrWithoutViews

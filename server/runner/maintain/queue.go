@@ -107,6 +107,7 @@ func (r *Views) hasRoom(t *tick.Tick, size int64) bool {
 	if length == 0 || fitsUsualLimits && !isMergedReplay {
 		return true
 	}
+	// Beyond its usual length, the queue may hold up to twice its usual size in bytes.
 	mayGrow := length < maxTicks && (length < queuedTicks || bytes <= 2*r.o.QueueBytes())
 	if !mayGrow {
 		return false

@@ -11,11 +11,16 @@ import (
 	"github.com/miracledb/miracledb/server/runner/changes"
 )
 
-// The state of all views shares one pool of memory. A task that finds the pool short frees memory in three stages:
+// The operator state of all views shares one pool of memory. After a step, the view's task calls FitState, which frees memory in three stages:
 //
-//  1. It evicts the state of the largest views that are not in a step to disk.
-//  2. It suspends views, which also moves small states to disk and closes their stores of evicted state.
+//  1. It evicts state to disk, beginning with the largest view that is not in a step (evictLargest).
+//  2. It suspends views, which also moves small states to disk and closes their stores of evicted state (suspendFirst).
 //  3. If suspending cannot free enough, it stops one view (chooseVictim).
+//
+// Each task publishes its sizes in k.Memory: State is its state in memory, Evictable is what an eviction would free, and Releasable is what
+// a suspension would free. The state of all views may take MaxState, and the rest of the pool is for the working memory of steps. A step that
+// runs out of memory uses EvictIdle, which evicts or suspends one view, and AwaitOtherStep. isMemoryShort tells the scheduler when
+// to run fewer steps at once.
 
 // memoryWaitTimeout is how long a step that lacks memory waits for other steps to free some, before it considers exceeding the pool's
 // limit.
@@ -73,8 +78,8 @@ func (s *scheduler) isHalfFull() bool {
 	return s.o.Memory.Used() > (s.o.Memory.Size+s.o.SharedMemory())/2
 }
 
-// isMemoryShort reports whether the memory pool is busy, or the buffers of the running steps exceed a third of its size. The caller holds
-// the mutex, as for estimateBuffers.
+// isMemoryShort reports whether the pool is busy, which means that half of its working memory is taken, or whether the buffers of the running
+// steps exceed a third of its size. The caller holds the mutex, as for estimateBuffers.
 func (s *scheduler) isMemoryShort() bool {
 	var buffers limit.Bytes
 	for _, t := range s.mu.running {

@@ -16,15 +16,19 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A checkpoint saves the state of every circuit at one Position, so that a restart replays the log only from there. The source, the
-// goroutine that applies the ticks, drives it through up to four phases (beginCheckpoint, continueCheckpoint, endCheckpoint). The first
-// two phases are only for large states. Ticks go on meanwhile, unless the source itself has to wait for the checkpoint
-// (completeCheckpoint).
+// A checkpoint saves the state of every circuit (the operators of a view) at one Position, so that a restart replays the log only from
+// there. The source, the goroutine that applies the ticks (batches of appends), drives it through up to four phases. The first two phases
+// are only for large states.
 //
-//  1. Each view lists its partitioned operators, which hold most of any large state.
-//  2. A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
-//  3. The source chooses the checkpoint's Position. When a view reaches it, the view writes the state that the images lack, without a sync.
-//  4. A goroutine flushes the stores, syncs the files, and writes the manifest.
+//  1. listingOperators: Each view lists its partitioned operators, which hold most of any large state.
+//  2. savingImages: A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
+//  3. serializing: The source chooses the checkpoint's Position. When a view reaches it, the view writes the state that the images lack,
+//     without a sync.
+//  4. committing: A goroutine flushes the stores, syncs the files, and writes the manifest.
+//
+// The source calls beginCheckpoint, and then continueCheckpoint after each phase, which finally calls endCheckpoint. Ticks go on meanwhile,
+// except in completeCheckpoint, which waits for the running checkpoint, and in the method checkpoint, which also writes a new one. Other
+// goroutines ask for a checkpoint with requestCheckpoint, which waits for it, or with requestCheckpointIf, which does not.
 //
 // For a view whose state has not changed, the checkpoint links to the view's previous file. The stores may be past the checkpoint's
 // Position when they are flushed. A replay must handle that in any case, because each store also flushes by itself when its memory is
@@ -220,8 +224,8 @@ func (c *source) completeCheckpoint() (err error) {
 }
 
 // awaitSaved writes a checkpoint before the tick t if t expires input rows of a view whose definition is in no checkpoint yet. A later
-// replay would otherwise have to compute that view from rows that are gone. During a replay it does so only outside a cluster, and only
-// once no store is ahead. Such a replay may itself be interrupted, and has no other member from which to copy the view.
+// replay would otherwise have to compute that view from rows that are gone. A node outside a cluster does so even during a replay, because
+// the replay may itself be interrupted and no other member has a copy of the view. It does so only once no store is ahead of the replay.
 func (c *source) awaitSaved(t *tick.Tick) error {
 	areStoresAligned := !c.pos.Less(c.o.StoresAlignedAt) && !c.pos.Less(c.o.TablesAt)
 	maySave := c.o.ReplayEnd.Less(t.To) || !c.o.Replicated && areStoresAligned
@@ -266,7 +270,8 @@ func (c *source) beginCheckpoint() error {
 	}
 	switch {
 	case s.mu.err != nil:
-		// With the highest possible tick, endCheckpoint treats all definitions as saved, and so lets the inputs of all views expire again.
+		// The writer could not be created. With the highest possible tick, endCheckpoint treats all definitions as saved, so that the failure does
+		// not keep the inputs of any view from expiring.
 		s.atTick = ^schedule.Tick(0)
 		return c.endCheckpoint()
 	case s.writer != nil && c.o.scheduler.gainsFromImages():

@@ -15,10 +15,14 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// The scheduler runs the views' steps on worker goroutines. It classifies each step in advance as slow or quick (isSlow). Quick steps run
-// one after the other in one goroutine, because most take less time than waking another goroutine would. Slow steps run in parallel, one
-// on each core, or one at a time while memory is short. A step cannot be preempted. Once it has run for longer than the time slice of its
-// kind, it therefore no longer counts against these limits, and the next step begins beside it.
+// Each view has a task, which advances in steps over ranges of ticks (batches of appends). The scheduler runs these steps on worker
+// goroutines: dispatch hands the steps from beginNextStep to workers, and a worker calls finish after each step. Between two steps, another
+// goroutine can claim a task, which gives it exclusive use of the task (claim, tryClaim and unclaim).
+//
+// The scheduler classifies each step in advance as slow or quick (isSlow). Quick steps run one after the other in one goroutine, because most
+// take less time than waking another goroutine would. Slow steps run in parallel, one on each core, or one at a time while memory is short. A
+// step cannot be preempted. Once it has run for longer than the time slice of its kind, it therefore no longer counts against these limits,
+// and the next step begins beside it.
 const (
 	quickTimeSlice = 5 * time.Millisecond
 	slowTimeSlice  = 100 * time.Millisecond
@@ -88,6 +92,7 @@ func (s *scheduler) isSlow(next schedule.Step[*task]) bool {
 	if k.wasSlow || len(k.definitions) > 0 {
 		return true
 	}
+	// A view that has no state (Running) and has not stopped (Broken) must first be computed from all its input rows.
 	if needsFill := !k.Latest().Running && k.Latest().Broken == nil; needsFill {
 		return true
 	}
@@ -263,7 +268,8 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 	}
 }
 
-// areViewsCaughtUp reports whether all views are at the newest tick. The caller holds the mutex.
+// areViewsCaughtUp reports whether all views are at the newest tick. Backfills (k.Fill), which compute views whose definitions have not
+// committed, do not count. The caller holds the mutex.
 func (s *scheduler) areViewsCaughtUp() bool {
 	for k := range s.eachAwake {
 		if k.Fill == nil {
@@ -319,6 +325,7 @@ func (s *scheduler) claim(ctx context.Context, k *task) error {
 	return err
 }
 
+// unclaim ends the caller's exclusive use of the task k. It also tells the schedule again whether every tick must wake the task (IsTimed).
 func (s *scheduler) unclaim(k *task) {
 	timed := k.IsTimed()
 	s.mu.Lock()

@@ -16,15 +16,15 @@ import (
 const expirySteps = 32
 
 // findExpirableInShards returns the instant, in Unix microseconds and no later than until, up to which the rows of rel may expire. due is
-// true if an expiration should be ordered. It extends columnar.Store.Expirable to all shards. The leader does not have the rows of other
-// shards, so it estimates their age from the times of the log's appends.
+// true if an expiration should be ordered. columnar.Store.Expirable gives that answer for this node's rows, which suffices if rel is not
+// sharded. The leader does not have the rows of other shards, so it estimates their age from the times of the log's appends.
 func (c *source) findExpirableInShards(rel *catalog.Relation, until int64, now time.Time) (_ int64, due bool) {
 	if c.o.Shard.Whole() || !c.catalog.Sharded(rel) {
 		return c.o.Columnar.Expirable(rel.ID, until, now.UnixMicro())
 	}
 	last := c.lastArrival(rel)
-	// Some reader has read the relation only up to the Position held. The rows that arrived later must not expire, and any shard may have
-	// some.
+	// Held returns the Position up to which all readers have read the relation. The rows that arrived later must not expire, and any shard may
+	// have some.
 	if held := c.o.Columnar.Held(rel.ID); held.Less(last) {
 		read, err := c.o.Log.TimeOf(held)
 		if err != nil {

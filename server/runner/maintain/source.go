@@ -23,9 +23,17 @@ import (
 )
 
 // This file is the event loop that feeds the materialized views. Its input is ticks: a tick has the changes of all relations between two
-// Positions of the log. For each tick the loop updates the column store, hands the changes to the tasks (one for each view), and gives the
-// scheduler a frame, the record of the tick's end. It then publishes a version, which is the catalog and the stores at that Position as
-// queries read them. Between ticks the loop advances checkpoints and serves requests from other goroutines.
+// Positions of the log. Each view has a task, which processes one or more ticks in a step. Between ticks the loop (follow) advances
+// checkpoints and serves requests from other goroutines. For each tick, applyTick calls two methods:
+//
+//   - advance updates the column store and buffers the changes for the tasks (applyChanges). It then gives the scheduler a frame, which is
+//     the record of the tick's end, and a version, which is the snapshot of the catalog and the stores there (addFrame).
+//   - publishTick lets queries read that version.
+//
+// After a start, the loop replays the log up to ReplayEnd. The stores were flushed at different Positions, so a store may be ahead, which
+// means that it already has the writes of later ticks. The tables' store is ahead until TablesAt, and some other store until
+// StoresAlignedAt. If stores are missing, Options.Rebuild says whether the views are computed from the whole log (FromLog) or from the
+// tables' stored rows.
 
 // source is the state of the event loop that feeds the views. The loop applies each tick to the column store, passes its changes on to
 // the views' tasks, and publishes a snapshot of the database for queries. It goes on to the next tick without waiting for the views'
@@ -283,8 +291,9 @@ func (c *source) advanceHeap(t *tick.Tick) error {
 	s.mu.Lock()
 	b.SetComplete(s.findComplete())
 	s.mu.Unlock()
-	// The Position is normally marked as readable, and a view that cannot be computed there records that exception itself. The mark is left
-	// out for the unreadable ticks of a start that computes the views from the tables instead of the log, because those ticks lack changes.
+	// The Position is normally marked as readable, and a view that cannot be computed there records that exception itself. A single node that
+	// computes the views from the tables leaves out the mark for its unreadable ticks, because those ticks lack changes. Local says that the
+	// other members of the cluster may have no snapshot at this Position, and Exempt lists the slow views that they may not have computed there.
 	if o.Replicated || o.Rebuild == tick.FromLog || c.isReadable(t) {
 		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared, Exempt: t.Orders.Exempt}); err != nil {
 			b.Discard()
@@ -302,6 +311,7 @@ func (c *source) isReadable(t *tick.Tick) bool {
 // applyChanges applies the tick's changes of tables and streams to the column store, and buffers them for the views that read those
 // relations.
 func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
+	// Arrivals is a pseudo-relation whose changes tell the views the order of the appends to streams.
 	if len(t.Moment.Appends) > 0 && c.pending.IsRead(view.Arrivals) {
 		if err := c.o.Changes.Add(view.Arrivals, changes.Chunk{Tick: c.pending.number, Arrivals: t.Moment.Appends}, nil); err != nil {
 			return err
@@ -386,6 +396,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		if o.ReplayEnd.Less(t.To) {
 			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
 		}
+		// The first argument says that the tick had to end here, as it must at a shared cut, where all members of a cluster end a tick.
 		s.pinForQueries(t.Span.EndsMerge || t.Moment.Shared, exemptTasks)
 		s.endGroup()
 		f.exemptTasks = exemptTasks
@@ -412,6 +423,7 @@ func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error
 	if !c.isReadable(t) && !hasPast {
 		return nil, nil
 	}
+	// The tick normally brings its own snapshot of the tables. Otherwise the tables' store is ahead, and is read through its undo records.
 	if t.Tables != nil {
 		t.Tables = nil
 		return v, nil
@@ -455,10 +467,12 @@ func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
 	if isInReplay := t.To.Less(o.ReplayEnd); isInReplay || !isReadable {
 		return nil
 	}
-	// A node that writes the log appends an event at startup. The tick of that event is the first that it publishes, so this one is skipped.
+	// A node that writes the log appends an event at startup, and the tick of that event is the first that it publishes. The tick that ends
+	// where the tables were at startup precedes that event, so it is not published.
 	if t.To == o.TablesAt && !o.MayFollow() {
 		return nil
 	}
+	// The tick ends at the marker of a consistency check, so its snapshot is kept for a comparison with the other members.
 	if t.Orders.Check {
 		c.checks = append(c.checks, check{tickVersion.Retain(), time.Now().Add(checkRetention)})
 		c.endChecks(maxChecks)

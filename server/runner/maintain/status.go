@@ -103,7 +103,8 @@ func (s *scheduler) passOnGaps(list []version.Status) {
 			inexact = append(inexact, one.Relation.ID)
 		}
 	}
-	// inexact is a work list, which grows as the warning spreads. Keeps is true if a view keeps the results of that input's expired buckets.
+	// inexact is a work list, which grows as the warning spreads. Program.Keeps is true if the reading view keeps its results for those time
+	// buckets of the given input that have expired.
 	for next := 0; next < len(inexact); next++ {
 		for i := range list {
 			reader := &list[i]
@@ -153,6 +154,7 @@ func withoutParts(list []version.Status) []version.Status {
 			v.Lag, v.WaitsFor = part.Lag, part.WaitsFor
 		}
 		v.Unbounded = slices.Concat(v.Unbounded, part.Unbounded)
+		// Closing is set if the part closes windows by a watermark. The user's view then reports that watermark and the part's late rows.
 		if part.Closing {
 			v.Watermark, v.Late, v.Closing = part.Watermark, part.Late, true
 		}

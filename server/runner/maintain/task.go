@@ -16,6 +16,10 @@ import (
 // A task maintains one materialized view. It advances in steps, each of which takes the changes of a range of ticks (batches of appends)
 // and ends at a frame, the record of a tick's end. Package view computes the step. This file has what the scheduler remembers about each
 // task, and the function that runs a step in a worker.
+//
+// A step can leave an Outcome, which describes the view to the views that read it, and a State, which describes it to queries. A visit is a
+// function that a checkpoint has every task run at one tick. A task with Fill set is a backfill, which computes a view before its definition
+// commits.
 
 // task wraps a view.Task with what the scheduler tracks about it. The scheduler's mutex guards all fields except the embedded Task. task
 // implements view.Place.
@@ -129,6 +133,7 @@ func (t *step) run(ctx context.Context) error {
 		k.doVisit(t.visitDue)
 		t.visitDue = nil
 	}
+	// The first tick after startup may carry a checkpoint, from which the view loads its state in this step.
 	if t.end.saved != nil {
 		return t.restore(k)
 	}
@@ -144,6 +149,8 @@ func (t *step) run(ctx context.Context) error {
 	if err := k.Take(ctx, &t.Step); err != nil {
 		return err
 	}
+	// A restart would repeat this step, so its duration counts toward the next checkpoint. A new definition asks for a checkpoint at once,
+	// unless a replay would get the same rows by computing the view at any later tick (IsSaved).
 	k.s.o.unsavedSteps.Add(int64(estimateReplay(time.Since(began), k.Memory.Evicted.Load())))
 	k.s.o.requestCheckpointIf(t.Definition != nil && !t.IsSaved)
 	return nil

@@ -13,8 +13,11 @@ import (
 )
 
 // The time of a view is the commit time of the last append, so time stands still while nothing is appended. The goroutine that applies the
-// ticks therefore checks regularly (sendHeartbeat) whether the passing of time would change a view or free files. If so, it appends an event
-// that carries the current time. The same check orders the expiration of rows (expiry.go).
+// ticks (batches of appends) therefore checks regularly (sendHeartbeat) whether the passing of time would change a view or free files. If so,
+// it appends an event that carries the current time. The same check orders the expiration of rows (expiry.go).
+//
+// This file also tracks three other times: the event time that each stream has reached (trackStreams), the time from which the retention of
+// a view's new rows is measured (noteArrival), and the time at which an idle view next needs a tick (alarms).
 const (
 	// heartbeatInterval is how often the server checks whether it must append an event in order to advance the views' time.
 	heartbeatInterval = 200 * time.Millisecond
@@ -66,9 +69,10 @@ func (c *source) noteArrival(ctx context.Context, t *tick.Tick) {
 	switch {
 	case !c.o.Replicated:
 		c.time.arrival = t.Moment.Now.UnixMicro()
-	// This is the first tick since the start, and the last shared cut may precede it. In the next case, the previous tick ended at such a cut.
+	// This is the first tick since the start, so the first append after the last shared cut may precede it. Began is the time of t's first append.
 	case c.time.arrival == 0:
 		c.time.arrival = cmp.Or(c.findFirstAfterCut(ctx), t.Began).UnixMicro()
+	// The previous tick ended at a shared cut. If it did not, the arrival time stays as it is.
 	case c.moment.Shared:
 		c.time.arrival = t.Began.UnixMicro()
 	}
@@ -109,7 +113,8 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 		return
 	}
 	if c.o.MayFollow() || c.o.WithoutViews || c.orderExpiration(ctx, now) || !isIdle {
-		// A follower cannot append. And if an expiration was just ordered or the log is busy, those appends advance the time anyway.
+		// A follower cannot append, and a server with --without-views has no view to advance. If an expiration was just ordered or the log is
+		// busy, those appends advance the time anyway.
 		return
 	}
 	if freesSpace := c.hasReclaimableSpace(); freesSpace || s.needsEmptyTick(now) {
@@ -178,7 +183,7 @@ func (a *alarms) set(k *task, now time.Time, quiet time.Duration) {
 }
 
 // appendDue appends to due the tasks whose alarms have passed at the time of the tick m, and removes those alarms. A tick that ends an
-// outage sets off all alarms.
+// outage, which is a period in which the server accepted no records or kept a producer waiting, sets off all alarms.
 func (a *alarms) appendDue(due []*task, m *ivm.Moment) []*task {
 	if len(a.until) == 0 || !m.EndsOutage && !m.Now.After(a.earliest) {
 		return due

@@ -70,8 +70,9 @@ func Open(with tick.Options) (r *Views, err error) {
 	if r.saved, err = checkpoint.FindNewest(vfs.Patient(o.FS, o.Stopping.Done()), o.Dir); err != nil {
 		return nil, err
 	}
-	// stores lists every Position at which a store, or one relation in it, may be. The replay starts at the lowest durable Position, and ends
-	// a tick at each listed Position.
+	// stores lists every Position at which a store, or one relation in it, may be. In the store of the views' rows, Complete is the Position that
+	// all views have reached, and Ahead has the Positions of the views that are beyond it. The replay starts at the lowest durable Position, and
+	// ends a tick at each listed Position.
 	stores := slices.AppendSeq(append(o.Columnar.Positions(), o.Views.Complete(), o.Views.Position()), maps.Values(o.Views.Ahead()))
 	if r.saved != nil {
 		r.start = r.saved.Position()
@@ -87,6 +88,7 @@ func Open(with tick.Options) (r *Views, err error) {
 		}
 	}
 	r.start = slices.MinFunc([]log.Position{r.start, o.TablesAt, o.Columnar.DurablePosition(), cmp.Or(o.Views.Complete(), r.emptyViewsAt())}, log.Position.Compare)
+	// Until the replay reaches StoresAlignedAt, some store already has the rows of later ticks, so the relations cannot be queried.
 	o.StoresAlignedAt = slices.MaxFunc(stores, log.Position.Compare)
 	// Omissions are background writes of tables that were interrupted. The replay must begin early enough to repeat them.
 	for _, omitted := range o.Tables.Omissions() {
@@ -105,7 +107,8 @@ func Open(with tick.Options) (r *Views, err error) {
 	return r, err
 }
 
-// emptyViewsAt returns the Position from which the log must be replayed when the store of the views' rows is empty.
+// emptyViewsAt returns the Position from which the log must be replayed when the store of the views' rows is empty. That is the log's
+// beginning, unless the views are computed from the tables.
 func (r *Views) emptyViewsAt() log.Position {
 	if r.o.Rebuild == tick.FromLog {
 		return log.Position{}
