@@ -269,11 +269,14 @@ func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
 		}
 	}
 	for i, f := range m.derived {
-		if stored[i].IsNull() {
-			continue
-		}
-		if merged[i], err = f(m.ctx, merged); err != nil {
+		value, err := f(m.ctx, merged)
+		switch {
+		case stored[i].IsNull():
+			whole = whole && err == nil && value.IsNull()
+		case err != nil:
 			return stored, false
+		default:
+			merged[i] = value
 		}
 	}
 	return merged, whole
