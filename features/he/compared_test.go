@@ -221,8 +221,9 @@ func TestIndexesCheckWhatTheyCompare(t *testing.T) {
 	}
 	nodetest.Exec(t, c, "SET ROLE reader")
 	nodetest.Expect(t, c, "SELECT count(*) FROM r WHERE x < 'a'", "0") // no error tells about the hidden row
-	if a := nodetest.Analyze(t, c, "SELECT n FROM r WHERE id = 'k7'"); a.RowsRead != 1 {
-		t.Errorf("below a policy: %+v", a)
+	plan := nodetest.Text(t, c, "EXPLAIN ANALYZE SELECT n FROM r WHERE id = 'k7'")
+	if !strings.Contains(plan, "Index Scan using r_pkey") || !strings.Contains(plan, "Index Cond: (r.id = ") {
+		t.Errorf("below a policy, the plan is\n%s", plan)
 	}
 }
 

@@ -157,11 +157,14 @@ func TestIndexesBelowPolicies(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, team int, secret text)", "INSERT INTO t SELECT i, i % 2, CASE WHEN i % 2 = 1 THEN 'hidden' ELSE i::text END FROM generate_series(1, 2000) i",
 		"CREATE ROLE reader", "GRANT SELECT ON t TO reader", "ALTER TABLE t ENABLE ROW LEVEL SECURITY", "CREATE POLICY even ON t USING (team = 0)", "SET ROLE reader")
-	if a := nodetest.Analyze(t, c, "SELECT * FROM t WHERE id = 8"); a.RowsRead != 1 || a.Plan.Rows != 1 {
-		t.Errorf("by key: %+v", a)
-	}
-	if a := nodetest.Analyze(t, c, "SELECT * FROM t WHERE id = (SELECT 8) AND (id = 8 OR id = 9)"); a.RowsRead != 1 {
-		t.Errorf("by a subquery: %+v", a)
+	// The number of rows read is hidden below a policy, so the plan has to show the search by key.
+	for _, condition := range []string{"id = 8", "id = (SELECT 8) AND (id = 8 OR id = 9)"} {
+		query := "SELECT * FROM t WHERE " + condition
+		nodetest.Expect(t, c, query, "8|0|8")
+		plan := nodetest.Text(t, c, "EXPLAIN ANALYZE "+query)
+		if !strings.Contains(plan, "Index Scan using t_pkey") || !strings.Contains(plan, "Index Cond: (t.id = ") {
+			t.Errorf("%s has the plan\n%s", query, plan)
+		}
 	}
 	nodetest.Expect(t, c, "SELECT count(*) FROM t WHERE (secret = 'hidden' AND id = 1 / (SELECT 0)) OR id = 8", "1")
 	nodetest.Expect(t, c, "SELECT count(*) FROM t WHERE id = 7 AND secret::int > 0", "0")

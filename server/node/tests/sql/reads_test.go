@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 // A statement that reads several keys of one table sees each commit whole.
@@ -96,9 +97,10 @@ func TestColumnNewerThanSnapshot(t *testing.T) {
 func TestActivityOfARenamedRoleStaysHidden(t *testing.T) {
 	t.Parallel()
 	s := nodetest.Start(t)
-	admin, alice, stranger := s.Connect(t), s.Connect(t), s.Connect(t)
-	nodetest.Exec(t, admin, "CREATE ROLE alice; CREATE ROLE stranger")
-	nodetest.Exec(t, alice, "SET SESSION AUTHORIZATION alice", "SELECT 'secret'")
+	admin, stranger := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, admin, "CREATE ROLE alice LOGIN; CREATE ROLE stranger")
+	alice := fixture.ConnectAs(t, s, "alice")
+	nodetest.Exec(t, alice, "SELECT 'secret'")
 	nodetest.Exec(t, admin, "ALTER ROLE alice RENAME TO bob")
 	nodetest.Exec(t, stranger, "SET SESSION AUTHORIZATION stranger")
 	query := fmt.Sprintf("SELECT usename || ' ' || query FROM pg_stat_activity WHERE pid = %d", alice.PgConn().PID())

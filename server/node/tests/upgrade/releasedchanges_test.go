@@ -79,7 +79,9 @@ func TestPublicationOutlastsRetention(t *testing.T) {
 	now := clock.NewManual(fixture.NextHour())
 	_, c := fixture.StartAt(t, t.TempDir(), now)
 	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only, retention = '1 minute')", "INSERT INTO s VALUES (1)", "SET miracledb.read = latest", "TABLE s",
-		"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out', enabled = false)", "INSERT INTO s VALUES (2)", "TABLE s")
+		"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out', enabled = false)")
+	now.Advance(10 * time.Minute) // Rows that arrive close together expire together.
+	nodetest.Exec(t, c, "INSERT INTO s VALUES (2)", "TABLE s")
 	now.Advance(time.Hour)
 	nodetest.Eventually(t, c, "TABLE s", "2")
 	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled)")
