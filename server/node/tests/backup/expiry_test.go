@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
@@ -33,11 +34,7 @@ func TestARestoreComputesViewsWithoutTheRowsThatHadExpired(t *testing.T) {
 		"INSERT INTO s VALUES (10); INSERT INTO kept VALUES (10)")
 	const sums = "SELECT sum(x), (SELECT sum FROM tier), (TABLE of_stream), (TABLE of_view) FROM s"
 	nodetest.Expect(t, c, sums, "12|1003|12|12")
-	target := mark(now)
-	nodetest.Exec(t, c, "CREATE TABLE later ()")
-	fixture.BackUp(t, s, repo)
-	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
-	nodetest.Expect(t, restored, sums, "12|1003|12|12")
+	nodetest.Expect(t, restorePresent(t, s, repo, now), sums, "12|1003|12|12")
 }
 
 // A replay merges more appends into one step than the original has, and the rows of an append-only view are dated by their step.
@@ -55,11 +52,18 @@ func TestARestoreExpiresTheSameRowsOfAnAppendOnlyView(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT min(n) > 0 FROM recent", "t")
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW remaining AS SELECT count(*) FROM recent")
 	want := nodetest.Text(t, c, "TABLE remaining")
+	nodetest.Expect(t, restorePresent(t, s, repo, now), "TABLE remaining", want)
+}
+
+// restorePresent connects to a copy of s that has replayed the log up to now. It marks a time before the second backup, because a restore
+// of that backup itself would replay nothing.
+func restorePresent(t *testing.T, s *nodetest.Server, repo backup.Store, now *clock.Manual) *pgx.Conn {
+	t.Helper()
 	target := mark(now)
-	nodetest.Exec(t, c, "CREATE TABLE later ()")
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE later ()")
 	fixture.BackUp(t, s, repo)
 	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
-	nodetest.Expect(t, restored, "TABLE remaining", want)
+	return restored
 }
 
 // expectSameAfterRestore runs work between two backups, and expects a query to give want both on the server and on a copy that has replayed it.
@@ -70,11 +74,7 @@ func expectSameAfterRestore(t *testing.T, query, want string, work func(c *pgx.C
 	fixture.BackUp(t, s, repo)
 	work(c, now)
 	nodetest.Expect(t, c, query, want)
-	target := mark(now)
-	nodetest.Exec(t, c, "CREATE TABLE later ()")
-	fixture.BackUp(t, s, repo)
-	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
-	nodetest.Expect(t, restored, query, want)
+	nodetest.Expect(t, restorePresent(t, s, repo, now), query, want)
 }
 
 // A replay has no state to reuse, so the original may not reuse what expired rows have contributed.
@@ -149,10 +149,8 @@ func TestARestoreOfAClusterClosesIdleWindowsWhereTheClusterDid(t *testing.T) {
 	for n := range windows {
 		closeWindow(c, n+1)
 	}
-	want, target := nodetest.Text(t, c, prices), mark(now)
-	nodetest.Exec(t, c, "CREATE TABLE later ()")
-	fixture.BackUp(t, leader.Server, repo)
-	_, restored := fixture.StartAt(t, fixture.MustRestore(t, repo, target), now)
+	want := nodetest.Text(t, c, prices)
+	restored := restorePresent(t, leader.Server, repo, now)
 	nodetest.Expect(t, restored, prices, want)
 	closeWindow(restored, windows+1) // The copy appends no cuts, and must not wait for any.
 }
