@@ -86,7 +86,7 @@ func (b *Broker) hasAborted(p log.Partition, producer, offset int64) (bool, erro
 	return slices.ContainsFunc(txns, func(t log.AbortedTxn) bool { return t.Producer == producer }), err
 }
 
-// abortedFloor returns the offset below which a partition no longer lists aborted transactions, because their records are gone. It reflects only
+// abortedFloor returns the offset below which a partition lists no aborted transactions, because their records are gone. It reflects only
 // the removals since the log was opened.
 func (d *durable) abortedFloor(p log.Partition) int64 {
 	d.mu.RLock()

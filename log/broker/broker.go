@@ -192,7 +192,7 @@ func (b *Broker) Pin(holder string, p log.Position) error {
 	return nil
 }
 
-// Unpin implements log.Log. It releases the holder's pin, which no longer keeps any append from being removed.
+// Unpin implements log.Log. It releases the holder's pin, so that the appends which only that pin keeps can be removed.
 func (b *Broker) Unpin(holder string) { b.pins.remove(holder) }
 
 // Run makes appends durable until ctx ends, and then finishes the appends that were already submitted. It returns nil after a clean stop. If

@@ -52,7 +52,7 @@ func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 }
 
 // retentionPass applies retention once to the topics that are not compacted. It first releases the pins of backups that keep the log for too long
-// or take too much space. On a cluster member it also forgets the aborted transactions whose records have expired and are no longer needed by the
+// or take too much space. On a cluster member it also forgets the aborted transactions whose records have expired and are not needed by the
 // member's own readers.
 func (c *cleaner) retentionPass(ctx context.Context) error {
 	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.lowestSequence())
@@ -115,7 +115,7 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
 		deletes, compacts := t.Cleanup()
-		// Options.Cut removes the old segments that the server no longer needs, regardless of the topic's cleanup.policy.
+		// Options.Cut removes the old segments that the server does not need, regardless of the topic's cleanup.policy.
 		mayLoseSegments := deletes || c.broker.opts.Cut != nil
 		if !mayLoseSegments || compacts != compacted || t.ID == log.CatalogTopicID {
 			continue
@@ -282,11 +282,11 @@ func (p *pins) lowestSequence() uint64 {
 // were open at its pin.
 func (b *Broker) removableThrough() uint64 { return b.removableThroughAt(b.pins.lowest()) }
 
-// settledAt returns the sequence of the newest append that a reader of the log no longer needs once it has read through the Position at. The result
+// settledAt returns the sequence of the newest append that a reader of the log does not need once it has read through the Position at. The result
 // is below that Position if a Kafka transaction was open there, because the reader needs the transaction's records when it commits.
 func (b *Broker) settledAt(at log.Position) uint64 { return b.removableThroughAt(at, true) }
 
-// removableThroughAt returns the sequence of the newest append that a reader no longer needs once it has read through the Position pin. It allows
+// removableThroughAt returns the sequence of the newest append that a reader does not need once it has read through the Position pin. It allows
 // for the Kafka transactions that were open at pin. If pinned is false, there is no such reader, and the result is math.MaxUint64.
 func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
 	if !pinned {

@@ -15,7 +15,7 @@
 // group commit: it takes all waiting appends, writes one journal entry, syncs once and completes their tickets. The durable stage holds a second
 // copy of the state, as of the last durable append, and the newest appends in memory. The flusher copies those appends to the segments and the
 // commit index in the background. At a checkpoint it syncs these files, writes a snapshot of the state, and releases the journal files that
-// recovery no longer needs.
+// recovery does not need.
 //
 // On a member of a cluster the committer proposes each group of appends to Raft, and they enter the durable stage when Raft has committed them. A
 // follower applies the leader's entries to both copies of the state, so it can lead as soon as it is elected. Writes go through a Broker that is
@@ -27,7 +27,7 @@
 // Memory is bounded: appends that are not yet in segments take at most Options.TailBytes, after which Submit waits for the disk.
 //
 // The cleaner performs retention and compaction on goroutines of its own. Its results are a new start offset in the journal, a change of the node's
-// local state, or a rewritten file next to the old ones. Old files are deleted only after a snapshot that no longer names them is durable.
+// local state, or a rewritten file next to the old ones. Old files are deleted only after a snapshot that does not name them is durable.
 //
 // A change of the state that is not an append is called an event, and is written to the journal too. Events record the producer, partitions and
 // consumer offsets of each Kafka transaction, and the sequencer checks them as it checks appends. A transaction ends with a single append.

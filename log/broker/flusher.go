@@ -57,7 +57,7 @@ type flusher struct {
 	keys             *keyIndex
 	removableThrough func() uint64                  // the sequence of the newest append that no pin needs
 	removable        func() map[log.Partition]int64 // the offset below which each partition's files may be deleted
-	// release tells the journal that a checkpoint is durable. It returns functions that delete the journal files which are no longer needed.
+	// release tells the journal that a checkpoint is durable. It returns functions that delete the journal files which it makes obsolete.
 	release func(*checkpoint) (remove []func() error)
 	// applied returns the Raft index of the newest entry that this cluster member has applied.
 	applied func() uint64
@@ -179,7 +179,7 @@ func (f *flusher) runTasks() {
 }
 
 // replace puts the rewritten segment r in the place of the segments that it was made from. The parameter cleaned is the offset up to which the
-// partition is then compacted. If the store no longer has the old segments, or the function wanted returns false, r is discarded and ok is false.
+// partition is then compacted. If the old segments are gone from the store, or the function wanted returns false, r is discarded and ok is false.
 func (f *flusher) replace(ctx context.Context, store *segment.Store, r *segment.Rewritten, cleaned int64, wanted func() bool) (ok bool, err error) {
 	replaced := false
 	err = f.do(ctx, func() error {

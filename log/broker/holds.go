@@ -12,7 +12,7 @@ import (
 )
 
 // A hold is a pin that keeps the appends after a backup from being removed, so that the next backup into the same repository leaves no gap. A
-// repository that is no longer used must not fill the disk, so enforceHoldLimits releases holds that exceed an age or a size. In a cluster, the
+// repository that nobody uses must not fill the disk, so enforceHoldLimits releases holds that exceed an age or a size. In a cluster, the
 // leader writes each change of a hold to the journal (holdChanged), so that all members have the same holds.
 
 const (

@@ -235,7 +235,7 @@ func assemble(opts Options, dirs directories, s *state, held map[string]log.Posi
 }
 
 // openFiles opens the commit index and the segments at the sizes that the snapshot records, and opens the key index. It deletes the leftover files
-// of dropped topics that the snapshot no longer needs.
+// of dropped topics that the snapshot does not need.
 func (b *Broker) openFiles(snap *snapshot) (err error) {
 	b.commits, err = commits.Open(b.opts.commits(b.dirs), snap.commits)
 	if err != nil {

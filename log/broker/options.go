@@ -60,7 +60,7 @@ type Options struct {
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
 
-	// Cut lets the log remove old records that the server no longer needs, such as the changes that a table has already stored. For a topic that is
+	// Cut lets the log remove old records that the server does not need, such as the changes that a table has already stored. For a topic that is
 	// not compacted, it returns the Position up to which segments are removed regardless of retention, or zero to remove none. The catalog topic
 	// loses no segments, and is instead compacted up to the returned Position, with the log.Rows from the option Rows. Any goroutine may call Cut.
 	// It may be nil.

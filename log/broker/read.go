@@ -74,7 +74,7 @@ func (b *Broker) Read(ctx context.Context, p log.Partition, offset int64, lim lo
 }
 
 // Section returns the range of a segment file that holds what Read would return, so that the caller can send the bytes straight from the file. ok
-// is false if only Read can answer, or if Read is as fast. Any buffer from lim.Memory is no longer in use when Section returns.
+// is false if only Read can answer, or if Read is as fast. Any buffer from lim.Memory is free when Section returns.
 func (b *Broker) Section(p log.Partition, offset int64, lim log.ReadLimit) (_ log.Section, ok bool) {
 	d := b.durable
 	d.mu.RLock()

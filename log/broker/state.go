@@ -69,7 +69,7 @@ type partitionState struct {
 	// allAborted is set while the field aborted has all of the partition's aborted transactions, not only the recent ones, because their index on
 	// disk is damaged and has yet to be rewritten.
 	allAborted bool
-	// abortedFloor is the offset below which aborted transactions are no longer listed, because their records are gone. Snapshots do not store this
+	// abortedFloor is the offset below which aborted transactions are not listed, because their records are gone. Snapshots do not store this
 	// field, so it starts at 0 when the log is opened.
 	abortedFloor int64
 }

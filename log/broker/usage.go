@@ -24,7 +24,7 @@ func (b *Broker) expiryFunc(t *log.Topic, now time.Time, history *log.History, k
 	age, size := b.RetentionMS(t), b.retention(t, "retention.bytes")
 	cut := uint64(0) // The appends up to this sequence may be removed regardless of retention.
 	h := *history
-	// The clock was set back after its forward jump. Retention judges records by the clock, so that jump no longer suspends it.
+	// The clock was set back after its forward jump. Retention judges records by the clock, so that jump does not suspend it.
 	if now.Before(h.Jumped) {
 		h.Jumped = time.Time{}
 	}

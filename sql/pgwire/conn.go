@@ -403,7 +403,7 @@ func (c *conn) handleBind(context.Context) error {
 	if old := c.portals[m.DestinationPortal]; old != nil {
 		c.dropPortal(m.DestinationPortal, old)
 	}
-	// The portal may keep m.ResultFormatCodes although m is reused, because Decode allocates that slice anew for each message.
+	// The portal may keep m.ResultFormatCodes although m is reused, because Decode allocates a new slice for each message.
 	p := &portal{st: st, formats: m.ResultFormatCodes, savepoints: c.session.Savepoints()}
 	if st.prepared != nil {
 		if err := c.decodeArguments(p, m); err != nil {

@@ -71,7 +71,7 @@ func (b *copyBatch) parse(format row.Format, cols []sql.Column) (err error) {
 // copyLoad parses the data of a COPY FROM in parallel, and passes the rows to the session in their original order. Its batches form a ring. The
 // connection's goroutine splits the input into the lines of the current batch. When that batch is full, a new goroutine parses its values, and the
 // connection's goroutine moves on to the oldest batch in the ring. It waits until that batch is parsed, writes its rows to the session, and fills
-// it anew.
+// it again.
 type copyLoad struct {
 	cp     *sql.Copy
 	format row.Format

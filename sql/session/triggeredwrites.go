@@ -54,7 +54,7 @@ func (s *frame) fireBeforeStatement(w *writer, st plan.Statement) (err error) {
 	if s.triggers == nil {
 		return nil
 	}
-	// w.Fire only makes w run triggers from now on, and w.Announce runs the statement-level BEFORE triggers. A restart counts the skipped rows anew.
+	// w.Fire only makes w run triggers from now on, and w.Announce runs the statement-level BEFORE triggers. A restart counts the skipped rows again.
 	w.Fire(s.triggers)
 	w.Skipped = 0
 	s.routines.writeTargets = append(s.routines.writeTargets, w.Relation)
