@@ -22,6 +22,9 @@ const (
 	rowGroupRows = 122_880
 	// pageBytes is the size of the unencoded values at which a Parquet page ends.
 	pageBytes = 1 << 20
+	// maxChunkBytes ends a row group once one of its columns has so many bytes. A column of a group is copied as a whole when it is written
+	// or read. Go cannot preempt such a copy, so a large one makes all goroutines wait for the garbage collector.
+	maxChunkBytes = 8 << 20
 	// sampleRows is the number of rows at the start of a file from which each column's encoding is chosen.
 	sampleRows = 16_384
 	// parquetMagic begins and ends a file.
@@ -42,6 +45,7 @@ type segmentWriter struct {
 	columns     []columnWriter
 	rowsInGroup int // the number of rows in the current row group
 	// maxGroupBytes, unless it is 0, ends a row group of wide rows early, because writers and readers hold a whole group in memory.
+	// bytesInGroup is the size of the current group's rows, as weighRow counts them.
 	maxGroupBytes, bytesInGroup int64
 	rows                        int64
 }
@@ -100,11 +104,10 @@ func (w *segmentWriter) begin() error {
 }
 
 func (w *segmentWriter) encode(rec arrow.Record) error {
-	// width is the average size of a row. The added 1 keeps it from being zero, and the 1 in the loop lets each pass take at least one row.
-	width := 1 + recordBytes(rec)/max(rec.NumRows(), 1)
+	width := w.weighRow(rec)
 	for from := int64(0); from < rec.NumRows(); {
 		n := min(rec.NumRows()-from, int64(rowGroupRows-w.rowsInGroup))
-		if w.maxGroupBytes > 0 {
+		if w.maxGroupBytes > 0 { // The added 1 lets each pass take at least one row.
 			n = min(n, 1+(w.maxGroupBytes-w.bytesInGroup)/width)
 		}
 		for i := range w.columns {
@@ -121,6 +124,17 @@ func (w *segmentWriter) encode(rec arrow.Record) error {
 		}
 	}
 	return nil
+}
+
+// weighRow returns how much an average row of rec counts toward maxGroupBytes, which is at least 1. That is the row's size, or more if its
+// widest column would reach maxChunkBytes before the group is full.
+func (w *segmentWriter) weighRow(rec arrow.Record) int64 {
+	var widest int64
+	for _, column := range rec.Columns() {
+		widest = max(widest, arrayBytes(column))
+	}
+	weight := max(recordBytes(rec), widest*w.maxGroupBytes/maxChunkBytes)
+	return 1 + weight/max(rec.NumRows(), 1)
 }
 
 // endGroup encodes and compresses the columns of a row group in parallel, and writes the group.

@@ -155,3 +155,28 @@ func TestManyRelationsShareTheBudgetOfTails(t *testing.T) {
 		t.Errorf("%d rows were written for %d", rows, relations*rounds)
 	}
 }
+
+func TestWideColumnEndsItsRowGroup(t *testing.T) {
+	const rows, width = 300, 64 << 10
+	s := openStore(t, Options{})
+	defer s.Close()
+	keys := make([]string, rows)
+	for k := range keys {
+		keys[k] = fmt.Sprintf("%0*d", width, k)
+	}
+	if err := errors.Join(s.Apply(at(1), RelationChange{Relation: stream, Rows: record(keys, make([]int64, rows))}), s.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	var read int64
+	g := s.apply.relations[stream].segments[0].segment
+	err := s.readSegment(g, columnIndexes(g.schema), func(_ int64, rec arrow.Record) error {
+		read += rec.NumRows()
+		if size := arrayBytes(rec.Column(0)); size > maxChunkBytes+2*width {
+			return fmt.Errorf("a column of %d bytes", size)
+		}
+		return nil
+	})
+	if err != nil || read != rows {
+		t.Fatalf("%d rows, %v", read, err)
+	}
+}
