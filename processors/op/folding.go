@@ -53,7 +53,7 @@ func (f *Folding) Step(_ context.Context, _ delta.Position, in []processors.Batc
 // Release implements Waiting.
 func (f *Folding) Release(_ context.Context, size int) (out processors.Batch, more bool, err error) {
 	due, _, more := f.stale.earliestDue(staleTime+1, size)
-	groups := due[:f.countFitting(due, size)]
+	groups := due[:f.countFitting(due, min(size, chunkBytes))]
 	f.touched = slices.Clone(groups) // emit computes the results of the groups in this list.
 	if len(groups) > 0 {
 		out, err = f.emit()
