@@ -55,7 +55,7 @@ func AllowSpareThreads() {
 // BeginLong precedes background work that may compute for long. If it does, it counts as long work until shortly after the call of end.
 func BeginLong() (end func()) { return beginLong(longAfter) }
 
-// BeginRare is BeginLong for work that a definition or an erasure causes, which counts as long sooner.
+// BeginRare is BeginLong for work that a definition, an erasure or a large append causes, which counts as long sooner.
 func BeginRare() (end func()) { return beginLong(rareAfter) }
 
 func beginLong(after time.Duration) (end func()) {

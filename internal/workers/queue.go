@@ -74,7 +74,7 @@ func (q *Queue[K]) Add(keys []K, size int64, isLong bool, run func() error, end 
 			job.hasBegun.Store(true)
 		}
 		if job.err == nil {
-			defer BeginLong()()
+			defer BeginRare()()
 			job.err = errs.Guard(run)
 		}
 		end(job.err)

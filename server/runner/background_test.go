@@ -80,6 +80,37 @@ func TestLargeCommitDelaysNoOtherRelation(t *testing.T) {
 	}
 }
 
+func TestLargeProducedBatchDelaysNoOtherRelation(t *testing.T) {
+	var slow heldViews
+	disk := vfs.NewCrashableMem()
+	s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, BeforeStep: slow.wait, Spill: node.Spill{Commit: 50}})
+	t.Cleanup(slow.open)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE big (id int PRIMARY KEY, u int UNIQUE) WITH (partitions = 1)", "CREATE TABLE small (id int PRIMARY KEY)",
+		"CREATE MATERIALIZED VIEW total AS SELECT sum(u) FROM big", "INSERT INTO small VALUES (1)")
+	saveCheckpoint(t, s)
+	answers(t, c, "TABLE small", "1")
+	for _, rel := range s.Catalog.Current().Relations() {
+		if rel.Name == "big" {
+			slow.hold(rel.ID)
+		}
+	}
+	var values []string
+	for id := range 101 { // The last record repeats the value of the first.
+		values = append(values, fmt.Sprintf(`{"id":%d,"u":%d}`, id, id%100))
+	}
+	if _, err := produce(t.Context(), s, "big", values); err != nil {
+		t.Fatal(err)
+	}
+	answers(t, c, "INSERT INTO small VALUES (2); SELECT count(*) FROM small", "2")
+	waits(t, c, "TABLE big")
+	crashed := flushAndCopy(t, s, disk)
+	slow.open()
+	for _, c := range []*pgx.Conn{c, latest(t, nodetest.StartOn(t, crashed))} {
+		answers(t, c, "SELECT *, (SELECT count(*) FROM big), (SELECT count(*) FROM big__rejected) FROM total", "4950|100|1")
+	}
+}
+
 func TestCrashWhileATableIsBehind(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	s, _, finish := holdLargeUpdate(t, node.Config{Data: "/data", Host: node.Host{FS: disk}, Spill: node.Spill{Tick: 50}})

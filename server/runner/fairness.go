@@ -15,7 +15,8 @@ import (
 // This file applies backpressure to fast producers. The log accepts records faster than the applier writes them to the stores, and the applier
 // processes the appends of all relations in one order. One fast producer could thus put seconds of work ahead of every other write. A producer
 // with many unapplied records therefore waits for the applier, but only while other relations are being written and the stores have readers.
-// At other times the log absorbs the burst, and the applier processes it in fewer, larger ticks.
+// Its large batches are then written in the background, one at a time. At other times the log absorbs the burst, and the applier processes it
+// in fewer, larger ticks.
 const (
 	// maxUnappliedRecords is how many unapplied records a relation may have without its producers waiting.
 	maxUnappliedRecords = 4096
@@ -30,6 +31,8 @@ const (
 type fairness struct {
 	// wasRead is set whenever a client reads the stores. mayDelayOthers clears it, and records the time in lastRead.
 	wasRead atomic.Bool
+	// findJobs is maintain.Views.FindAwaited.
+	findJobs func([]*catalog.Record, []delta.RelationID) []*workers.Job
 
 	mu struct {
 		sync.Mutex
@@ -114,6 +117,14 @@ func (f *fairness) mayDelayOthers(id delta.RelationID) bool {
 	return max(time.Since(f.mu.lastRead), time.Since(written)) < fairnessWindow
 }
 
+// isContended reports whether mayDelayOthers holds for every relation, which is so if it holds for the one that was written last.
+func (f *fairness) isContended() bool {
+	f.mu.Lock()
+	newest := f.mu.newest
+	f.mu.Unlock()
+	return f.mayDelayOthers(newest)
+}
+
 func (f *fairness) noteProduced(a producedAppend) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,14 +136,18 @@ func (f *fairness) noteProduced(a producedAppend) {
 }
 
 // AdmitFairly passes a producer's append for the table or stream id to submit. If the relation's unapplied records could delay other clients,
-// it first waits for the applier, for at most maxFairnessWait.
+// it first waits for the applier and the relation's background jobs, for at most maxFairnessWait.
 func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 	f := &r.fairness
 	if !f.mayDelayOthers(id) {
 		return submit(a)
 	}
-	r.awaitTurn(ctx, id)
 	records := countRecords(a)
+	deadline := time.Now().Add(maxFairnessWait)
+	r.awaitTurn(ctx, id, deadline)
+	if records > maxUnappliedRecords {
+		r.awaitJobs(ctx, id, deadline)
+	}
 	t, err := submit(a)
 	if err == nil {
 		f.noteProduced(producedAppend{id, records, t})
@@ -140,9 +155,8 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	return t, err
 }
 
-// awaitTurn waits while a relation has more than maxUnappliedRecords unapplied records, for at most maxFairnessWait.
-func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
-	deadline := time.Now().Add(maxFairnessWait)
+// awaitTurn waits while a relation has more than maxUnappliedRecords unapplied records, until the deadline at the latest.
+func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID, deadline time.Time) {
 	for {
 		r.mu.Lock()
 		applied, changed := r.mu.applied, r.mu.changed
@@ -162,4 +176,12 @@ func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID) {
 			return
 		}
 	}
+}
+
+// awaitJobs waits for the background jobs that write a relation, until the deadline at the latest. A producer could otherwise add jobs so
+// fast that the relation never catches up.
+func (r *Runner) awaitJobs(ctx context.Context, id delta.RelationID, deadline time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	_ = workers.WaitAll(ctx, r.fairness.findJobs(nil, []delta.RelationID{id})) // A job that fails stops the Runner, which reports the error.
 }

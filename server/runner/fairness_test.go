@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 func TestFastProducerWaitsForTheApplier(t *testing.T) {
@@ -22,6 +24,10 @@ func TestFastProducerWaitsForTheApplier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Runner{}
 		r.mu.changed = make(chan struct{})
+		jobs := workers.NewQueue[delta.RelationID](1)
+		r.fairness.findJobs = func(_ []*catalog.Record, ids []delta.RelationID) []*workers.Job {
+			return jobs.Find(func(id delta.RelationID) bool { return id == ids[0] })
+		}
 		var end log.Position
 		produce := func(when string, id delta.RelationID, want time.Duration) {
 			began := time.Now()
@@ -43,6 +49,14 @@ func TestFastProducerWaitsForTheApplier(t *testing.T) {
 		produce("while the applier is stuck", 1, maxFairnessWait)
 		time.AfterFunc(time.Millisecond, func() { r.setApplied(end) })
 		produce("until the applier has caught up", 1, time.Millisecond)
+		jobs.Add([]delta.RelationID{1}, 0, false, func() error {
+			time.Sleep(maxFairnessWait + time.Millisecond)
+			return nil
+		}, func(error) {})
+		r.setApplied(end)
+		produce("while a background job is stuck", 1, maxFairnessWait)
+		r.setApplied(end)
+		produce("until that job has ended", 1, time.Millisecond)
 		time.Sleep(fairnessWindow)
 		r.fairness.noteWrite(2, time.Now())
 		produce("without readers", 1, 0)

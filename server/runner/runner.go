@@ -80,6 +80,7 @@ func Open(o Options) (_ *Runner, err error) {
 		return nil, err
 	}
 	r := &Runner{Views: maintained, o: o, applier: apply.New(&o, start, maintained.ReplayTickEnds()), hurry: make(chan struct{}, 1), stop: stop}
+	r.fairness.findJobs = maintained.FindAwaited
 	r.mu.applied, r.mu.changed = start, make(chan struct{})
 	return r, nil
 }
@@ -137,6 +138,7 @@ func (r *Runner) apply(ctx context.Context) error {
 			return err
 		}
 		r.fairness.noteWrites(r.o.Catalog.Current(), entries)
+		r.applier.SetContended(r.fairness.isContended())
 		for rest := entries; len(rest) > 0; {
 			n := r.applier.CountNextTick(rest, r.Views.MergeLimit())
 			t, err := r.applier.Apply(ctx, rest[:n])

@@ -28,6 +28,7 @@ func (tx *Tx) limitLocks() error {
 	if tx.newLocks < tx.seq.o.SlowRows {
 		return nil
 	}
+	workers.NoteLong()
 	return tx.bufferLocks()
 }
 

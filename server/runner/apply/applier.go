@@ -41,6 +41,8 @@ type Applier struct {
 	at log.Position
 	// fromSQL says that SQL wrote the current append. SQL has validated its rows as a whole, so they are applied unchecked, in any order.
 	fromSQL bool
+	// isContended says that clients may be waiting for several relations, so that a producer's large batch must not hold up the others.
+	isContended bool
 	// tickEnds are the Positions at which a tick of the replay must end, in ascending order. Each is removed once the applier has reached it.
 	tickEnds []log.Position
 	codecs   map[delta.RelationID]*ingest.Codec

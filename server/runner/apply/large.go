@@ -60,20 +60,25 @@ func (a *Applier) isLarge(e *log.Entry) bool {
 // heapCost is the cost of applying a row that is written to the heap, relative to a row of a stream without a key.
 const heapCost = 8
 
-// isSlow reports whether an append takes so long to apply that a background job should do it. A producer's append is slow only if it has more
-// than Options.LargeTick records. The thresholds for SQL are lower, because SQL writers wait for a table's background jobs, whereas producers
-// could add jobs so fast that the table never catches up.
+// SetContended says whether clients may be waiting for several relations. It applies to the ticks that CountNextTick chooses afterwards.
+func (a *Applier) SetContended(isContended bool) { a.isContended = isContended }
+
+// isSlow reports whether an append takes so long to apply that a background job should do it.
 func (a *Applier) isSlow(e *log.Entry) bool {
-	// e.Txn is 0 unless the append is a SQL commit.
-	if isLarge := a.isLarge(e); isLarge || e.Txn == 0 {
-		return isLarge
+	if a.isLarge(e) {
+		return true
 	}
-	cost := sumRecords(e, func(topic log.TopicID) int64 {
-		if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && rel.AsTable().Kind != catalog.Table {
+	heapRows := sumRecords(e, func(topic log.TopicID) int64 {
+		if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && rel.AsTable().Kind == catalog.Table {
 			return 1
 		}
-		return heapCost
+		return 0
 	})
+	// Without contention a producer's appends stay in the main Applier, which is faster because it merges them into larger ticks.
+	if isProduced := e.Txn == 0; isProduced {
+		return a.isContended && heapRows > int64(a.o.SlowRows)
+	}
+	cost := heapRows*heapCost + countRecords(e) - heapRows
 	// A SQL commit is slow if its records are in earlier appends (e.Commits), or if it has too many rows or bytes.
 	return len(e.Commits) > 0 || cost > int64(a.o.SlowRows)*heapCost || batchBytes(e) > txn.SlowBytes
 }
