@@ -36,6 +36,9 @@ const (
 	maxHistogramCount = 1 << 53
 )
 
+// IsRegisterBin reports whether a bin belongs to a HyperLogLog. Its stored form has no counts, so nothing can be retracted from it.
+func IsRegisterBin(bin uint64) bool { return bin < firstValueBin }
+
 // histogram is the Mergeable of all aggregates of this file.
 type histogram struct {
 	bins   func(v row.Value, add func(bin uint64, count int64)) error
@@ -121,7 +124,7 @@ func StoreHistogram(bins iter.Seq2[uint64, int64]) row.Value {
 	var last, beforeLast uint64
 	lastAt := 0
 	for bin, count := range bins {
-		if bin < firstValueBin {
+		if IsRegisterBin(bin) {
 			count = 1
 			if lastAt > 0 && bin>>rankBits == last>>rankBits {
 				b, last = b[:lastAt], beforeLast

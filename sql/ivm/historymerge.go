@@ -216,25 +216,22 @@ func extremeRule(column, sign int, by []int, types []row.Type) mergeRule {
 var errRetracted = errors.New("the extreme was retracted")
 
 // histogramRule returns the rule for a sketch, such as percentile_agg or hyperloglog, which consists of bins with counts. The rule adds to
-// each stored bin the amount by which that bin has grown in the change.
+// each stored bin the amount by which that bin has changed.
 func histogramRule(column int) mergeRule {
 	rollup := optimize.AggregateOf("rollup", nil, &expr.Column{Typ: row.T(row.Bytea)})
 	states := rollup.Func.NewAccumulator(typesOf(rollup.Args), rollup.Typ).(expr.Mergeable)
 	return func(_ *merger, stored, old, now row.Row) (row.Value, error) {
 		counts := map[uint64]int64{}
-		// The first two entries compute how much each bin has grown. The last entry, marked by sign 0, adds the stored counts.
 		for _, r := range []struct {
 			state row.Value
 			sign  int64
-		}{{old[column], -1}, {now[column], 1}, {stored[column], 0}} {
+		}{{old[column], -1}, {now[column], 1}, {stored[column], 1}} {
 			if r.state.IsNull() {
 				continue
 			}
 			err := states.Bins(r.state, func(bin uint64, count int64) {
-				// A stored bin never shrinks, because a HyperLogLog register must stay in the stored state when a higher rank replaces it.
-				if r.sign == 0 {
-					counts[bin] = max(counts[bin], 0) + count
-				} else {
+				// A register of a HyperLogLog is never lowered, because expired rows may have had the same value.
+				if r.sign > 0 || !expr.IsRegisterBin(bin) {
 					counts[bin] += r.sign * count
 				}
 			})
