@@ -53,6 +53,9 @@ func (a *analyzer) wholeRow(it *item, depth int, loc int32) expr.Expr {
 		r.Typ = row.RelationRecordOf(fields)
 	}
 	e := a.ifPresent(it, depth, loc, r)
+	if guard, ok := e.(*expr.Case); ok {
+		guard.IsOuterRow = true
+	}
 	a.wholeRows[e] = whole
 	return e
 }

@@ -101,6 +101,8 @@ type Case struct {
 	Typ   row.Type
 	// SharesSubject says that each condition compares one volatile expression, its left operand, which must be computed only once.
 	SharesSubject bool
+	// IsOuterRow marks the Case that makes a whole-row reference NULL where an outer join has no row. No query can spell such a Case.
+	IsOuterRow bool
 }
 
 // Coalesce is the first arg that is not null.

@@ -108,7 +108,7 @@ func rebuild(e Expr, f func(Expr) Expr) Expr {
 	case *Distinct:
 		return kept(m, e, &Distinct{m.one(e.Left), m.one(e.Right), e.Eq, e.Negated})
 	case *Case:
-		c := &Case{Typ: e.Typ, SharesSubject: e.SharesSubject}
+		c := &Case{Typ: e.Typ, SharesSubject: e.SharesSubject, IsOuterRow: e.IsOuterRow}
 		for _, w := range e.Whens {
 			c.Whens = append(c.Whens, When{m.one(w.Cond), m.one(w.Then)})
 		}

@@ -59,15 +59,10 @@ func (c *compiler) keyLabel(k *keyColumn) string {
 func withLegacyExprs(node plan.Node) plan.Node {
 	return plan.RewriteExprs(node, func(root expr.Expr, _ int) expr.Expr {
 		return rewrite(expr.Rewrite(root, expr.Uncollated), func(e expr.Expr) expr.Expr {
-			// The binder writes such a reference as CASE WHEN witness IS NOT NULL THEN ROW(...) END, where witness is a column that is NULL only if
-			// t has no row. The ROW(...) alone replaces that CASE. For any other expression, nil makes rewrite descend into its children.
-			c, ok := e.(*expr.Case)
-			if !ok || len(c.Whens) != 1 || c.Else != nil {
-				return nil
-			}
-			witness, _ := c.Whens[0].Cond.(*expr.IsNull)
-			if whole, ok := c.Whens[0].Then.(*expr.Record); ok && witness != nil && witness.Negated {
-				return whole
+			// The binder writes such a reference as CASE WHEN t has a row THEN ROW(...) END, and the ROW(...) alone replaces it. For any other
+			// expression, nil makes rewrite descend into its children.
+			if c, ok := e.(*expr.Case); ok && c.IsOuterRow {
+				return c.Whens[0].Then
 			}
 			return nil
 		})
