@@ -19,15 +19,16 @@ import (
 // checkAllowedWithClaims limits a user who has logged in through an identity provider to queries, DML, settings and transaction control. All
 // such users share one role, so other statements could affect other users.
 func (s *Session) checkAllowedWithClaims(st plan.Statement) error {
-	// While miracledb.as_of is set, every statement of such a user is refused.
-	if s.inPast() {
+	word, _, _ := strings.Cut(st.Tag(), " ")
+	// While miracledb.as_of is set, only the statements that can undo that setting are allowed.
+	if s.inPast() && !slices.Contains([]string{"SET", "RESET", "ROLLBACK"}, word) {
 		return s.mayReadPast()
 	}
 	switch st.(type) {
 	case *plan.Select, plan.Modification:
 		return nil
 	}
-	switch word, _, _ := strings.Cut(st.Tag(), " "); word {
+	switch word {
 	case "SHOW", "SET", "RESET", "BEGIN", "START", "COMMIT", "ROLLBACK", "SAVEPOINT", "RELEASE":
 		return nil
 	}

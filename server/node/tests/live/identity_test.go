@@ -105,7 +105,8 @@ func TestUsersOfAnIdentityProvider(t *testing.T) {
 		"BEGIN; INSERT INTO orders (id, team) VALUES (3, 2); COMMIT": "INSERT 0 1", "INSERT INTO orders (id, team) VALUES (4, 9)": "row-level security",
 		"SET miracledb.claims = '{}'": "cannot be changed", "SELECT set_config('miracledb.claims', '{}', true)": "cannot be changed",
 		"RESET ALL; SHOW miracledb.claims": "u2", "ALTER ROLE ann PASSWORD 'mine'": "42501", "ALTER ROLE ann SET search_path = ''": "42501",
-		"SET miracledb.as_of = '" + other.token + "'; TABLE orders": "cannot read the past",
+		"SET miracledb.as_of = '" + other.token + "'; TABLE orders":                             "cannot read the past",
+		"SET miracledb.as_of = '" + other.token + "'; RESET miracledb.as_of; SELECT 6 * 7 AS n": `{"n":42}`,
 		"LISTEN c": "42501", "COPY orders TO STDOUT": "42501", "SELECT count(*) FROM pg_stat_statements": `{"count":"0"}`,
 		"SELECT 1 INTO TEMP t": "42501", "SELECT count(*) FROM pg_stat_activity": `{"count":"1"}`,
 	} {
