@@ -47,6 +47,15 @@ func (s *Statement) EndsBlock() bool {
 	return false
 }
 
+// AltersSetting reports whether the statement sets or resets a setting of a role, a database or the server.
+func (s *Statement) AltersSetting() bool {
+	switch s.Tree.GetNode().(type) {
+	case *pg.Node_AlterRoleSetStmt, *pg.Node_AlterDatabaseSetStmt, *pg.Node_AlterSystemStmt:
+		return true
+	}
+	return false
+}
+
 // Resets reports whether the statement only controls the transaction, or gives up state of the session.
 func (s *Statement) Resets() bool {
 	switch n := s.Tree.GetNode().(type) {

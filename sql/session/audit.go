@@ -1,6 +1,10 @@
 package session
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/miracledb/miracledb/sql/parse"
+)
 
 // auditKinds maps the first word of a command tag to the kind of the audit event (access.Event). Other statements are not audited.
 var auditKinds = map[string]string{"CREATE": "definition", "ALTER": "definition", "DROP": "definition", "COMMENT": "definition", "REASSIGN": "definition",
@@ -8,7 +12,7 @@ var auditKinds = map[string]string{"CREATE": "definition", "ALTER": "definition"
 
 // audit writes an audit event if a statement is DDL, or changes a privilege or a setting of a role, a database or the server. A statement in a
 // transaction block is reported when it runs, and not at the commit.
-func (s *Session) audit(tag, text string) {
+func (s *Session) audit(tag string, statement *parse.Statement) {
 	if s.db.o.Audit == nil {
 		return
 	}
@@ -17,22 +21,8 @@ func (s *Session) audit(tag, text string) {
 	if kind == "" {
 		return
 	}
-	if word == "ALTER" && altersSetting(text) {
+	if statement.AltersSetting() {
 		kind = "setting"
 	}
-	s.db.o.Audit(kind, s.who().Role.Name, s.remote, text)
-}
-
-// altersSetting reports whether an ALTER statement sets or resets a setting, as ALTER ROLE app SET search_path = app does.
-func altersSetting(text string) bool {
-	words := strings.Fields(strings.ToUpper(text))
-	if len(words) <= 3 {
-		return false
-	}
-	switch words[1] {
-	case "ROLE", "USER", "DATABASE", "SYSTEM":
-		normalized := strings.Join(words, " ")
-		return strings.Contains(normalized, " SET ") || strings.Contains(normalized, " RESET ")
-	}
-	return false
+	s.db.o.Audit(kind, s.who().Role.Name, s.remote, statement.Text())
 }

@@ -67,7 +67,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	// A statement without rows has ended already. A query or a COPY ends later, when its result calls finish.
 	if r.rows == nil && r.copy == nil {
 		r.end(nil)
-		s.audit(r.tag, pr.statement.Text())
+		s.audit(r.tag, pr.statement)
 		return r, nil
 	}
 	r.rows = &cancelableRows{rows: r.rows, s: s, ctx: ctx}
@@ -346,7 +346,7 @@ func (s *frame) create(ctx context.Context, p *prepared, st *plan.CreateRelation
 	}
 	n, err := s.fill(ctx, w, p, st.Query, args)
 	if err == nil && p.statement != nil { // The tag does not show that the statement is DDL.
-		s.audit("CREATE TABLE AS", p.statement.Text())
+		s.audit("CREATE TABLE AS", p.statement)
 	}
 	return command(fmt.Sprintf("SELECT %d", n)), err
 }

@@ -221,7 +221,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if r, err = s.runReplanning(ctx, p, args); err != nil {
 		return nil, err
 	}
-	s.audit(r.tag, p.statement.Text())
+	s.audit(r.tag, p.statement)
 	if s.tx.Count() > changes {
 		// This count tells an enclosing statement that a function has changed rows while it ran.
 		s.routines.writes++

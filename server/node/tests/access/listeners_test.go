@@ -198,7 +198,7 @@ func TestAudit(t *testing.T) {
 	createUsers(t, s, nil, "ann")
 	ann := fixture.ConnectAs(t, s, "ann")
 	nodetest.Exec(t, ann, "CREATE TABLE t (id int)", "GRANT SELECT ON t TO public", "CREATE ROLE bob PASSWORD 'do not tell'", "ALTER ROLE bob SET timezone = 'CET'",
-		"CREATE TABLE copied AS TABLE t")
+		"CREATE TABLE copied AS TABLE t", "ALTER ROLE bob PASSWORD 'all set now'", "ALTER/**/ROLE bob RESET timezone")
 	if _, err := pgx.Connect(t.Context(), "postgres://ann:wrong@"+s.PG+"/miracledb?sslmode=disable"); err == nil {
 		t.Error("came in by a wrong password")
 	}
@@ -207,7 +207,8 @@ func TestAudit(t *testing.T) {
 		t.Fatal(answer)
 	}
 	want := []string{"login ann postgresql", "definition ann CREATE TABLE t (id int)", "grant ann GRANT SELECT ON t TO public", "definition ann CREATE ROLE bob PASSWORD '…'",
-		"setting ann ALTER ROLE bob SET timezone = 'CET'", "definition ann CREATE TABLE copied AS TABLE t", "refusal ann postgresql", "login ann http", "backup ann http"}
+		"setting ann ALTER ROLE bob SET timezone = 'CET'", "definition ann CREATE TABLE copied AS TABLE t", "definition ann ALTER ROLE bob PASSWORD '…'",
+		"setting ann ALTER/**/ROLE bob RESET timezone", "refusal ann postgresql", "login ann http", "backup ann http"}
 	query := "SELECT _value FROM __audit ORDER BY _offset"
 	var got []string
 	for range 200 {
