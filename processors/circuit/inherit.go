@@ -39,11 +39,6 @@ func (c *Circuit) Inherit(old *Circuit) error {
 	return nil
 }
 
-// HasPlanOf reports whether the two circuits have the same operators, connections and output columns.
-func (c *Circuit) HasPlanOf(other *Circuit) bool {
-	return c.hash() == other.hash()
-}
-
 // InheritGroups copies into a new circuit the groups of an aggregate of old that keep selects. It does nothing if they are on disk or the
 // circuits have different operators. The caller must ensure that the circuits' variants are compatible, and must then call Fill, as after
 // Inherit.

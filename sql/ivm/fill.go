@@ -18,11 +18,6 @@ func (p *Program) Inherit(old *Program) error {
 	return p.graph.Inherit(old.graph)
 }
 
-// HasPlanOf reports whether the two Programs compute their rows by the same plan.
-func (p *Program) HasPlanOf(other *Program) bool {
-	return p.graph.HasPlanOf(other.graph)
-}
-
 // hasAllGroups reports whether the operators' state covers all of the view's rows. It does unless a time bucket has expired, or stored rows
 // were kept from an earlier computation (history.go).
 func (p *Program) hasAllGroups() bool { return !p.timed.hasExpiredBuckets() && p.timed.history == nil }

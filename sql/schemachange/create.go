@@ -11,6 +11,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -44,6 +46,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		if err := followable(s.snapshot(), rel); err != nil {
 			return nil, false, err
 		}
+		s.keepRepeatedQuery(rel)
 		rel.Semantics = s.chooseSemantics(rel)
 		if err := d.distribute(ctx, rel, c.Query); err != nil {
 			return nil, false, err
@@ -92,6 +95,22 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		return nil, false, err
 	}
 	return rel, true, d.joinPublications(rel)
+}
+
+// keepRepeatedQuery gives a view the text of the one that it replaces, if the statement only repeats that query in another format or as the
+// catalog prints it. Deployment tools do so, and another text would make every member and replay compute the view without its expired input.
+func (s *Changer) keepRepeatedQuery(view *catalog.Relation) {
+	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
+	if !replaces || old.Kind != view.Kind || !old.Canonical {
+		return
+	}
+	if hasSameColumns := len(old.Columns) == len(view.Columns) && extendsColumns(old, view); !hasSameColumns {
+		return
+	}
+	query := parse.Fingerprint(view.Query)
+	if query == parse.Fingerprint(old.Query) || query == parse.Fingerprint(bind.PrintedQuery(old, s.snapshot())) {
+		view.Query = old.Query
+	}
 }
 
 // chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement with the same query

@@ -222,7 +222,8 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	}
 	same.Semantics = old.Semantics
 	if !streams && rel.Stage == nil && same.SameRows(old) && len(old.Columns) == len(rel.Columns) {
-		if snap := d.s.snapshot(); ivm.Preserves(old, snap, d.programs(snap)) != nil { // only the old circuit has the state of expired events
+		// Only the old circuit has the state of expired events.
+		if snap := d.s.snapshot(); snap.FindExpiringInput(old) != nil || ivm.Preserves(old, snap, d.programs(snap)) != nil {
 			rel.Semantics = old.Semantics
 		}
 	}

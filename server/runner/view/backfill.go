@@ -203,10 +203,7 @@ func (b *Backfill) inheritState() error {
 	if !old.isRunning() || o.hasFaults(old.rel.ID) {
 		return nil
 	}
-	// State may count rows that have expired. Followers and replays reuse no state, so they would compute other rows. A single node makes
-	// one exception: deployment tools repeat unchanged definitions, which must not discard a view's history.
-	isRepeated := !o.Replicated && b.view.program.HasPlanOf(old.program)
-	if old.dependsOnPast(b.donor.catalog) && !isRepeated {
+	if old.dependsOnPast(b.donor.catalog) { // Followers and replays reuse no state, so they would compute other rows.
 		return nil
 	}
 	if fits := b.view.account.SetState(old.account.State()); !fits {

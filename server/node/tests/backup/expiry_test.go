@@ -88,6 +88,28 @@ func TestAReplacementCountsNoExpiredRows(t *testing.T) {
 	})
 }
 
+func TestARepeatedDefinitionKeepsCountingExpiredRows(t *testing.T) {
+	const replace = "CREATE OR REPLACE MATERIALIZED VIEW counts"
+	for name, repeated := range map[string]func(*pgx.Conn) string{
+		"reformatted": func(*pgx.Conn) string {
+			return replace + " (key, n) AS select K,COUNT( * ) -- by key\nfrom s group by k"
+		},
+		"as the catalog shows it": func(c *pgx.Conn) string {
+			return replace + " AS " + nodetest.Text(t, c, "SELECT definition FROM pg_matviews")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			expectSameAfterRestore(t, "TABLE counts ORDER BY key", "1|2\n2|1", func(c *pgx.Conn, now *clock.Manual) {
+				nodetest.Exec(t, c, "CREATE TABLE s (k int) WITH (append_only, retention = '1 minute')",
+					replace+" (key, n) AS SELECT k, count(*) FROM s GROUP BY k", "INSERT INTO s VALUES (1), (2)")
+				now.Advance(2 * time.Minute)
+				nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+				nodetest.Exec(t, c, "INSERT INTO s VALUES (1)", repeated(c))
+			})
+		})
+	}
+}
+
 const minuteTier = "CREATE MATERIALIZED VIEW minutes WITH (retention = '1 minute') AS SELECT time_bucket('1 minute', ts) ts, count(*) n FROM s GROUP BY 1"
 
 // minutesAhead creates the stream s with a row for each of the next ten minutes.
