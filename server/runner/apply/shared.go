@@ -26,7 +26,6 @@ import (
 type commonEnds struct {
 	snap        *catalog.Snapshot
 	followsCuts bool
-	timeTopic   log.TopicID
 	topics      map[log.TopicID]bool
 	// triggers caches the result of triggersOf, which compiles the view.
 	triggers map[*catalog.Relation][]delta.RelationID
@@ -46,7 +45,7 @@ func (c *commonEnds) refresh(o *tick.Options, followsCuts bool) {
 		return
 	}
 	if t, ok := o.Log.Topic(catalog.TimeTopic); ok {
-		c.timeTopic, c.topics[t.ID] = t.ID, true
+		c.topics[t.ID] = true
 	}
 	for _, view := range snap.WithInternal() {
 		// This view treats each inserted partial result as an event, which a later delete in the same tick would cancel.
@@ -164,7 +163,7 @@ func hasPartials(snap *catalog.Snapshot) bool {
 // outside a cluster, because that node's views may have been defined in a sharded database.
 func (a *Applier) noteAnnouncements(t *tick.Tick, last *log.Entry) error {
 	for _, b := range last.Batches {
-		if b.Partition.Topic == a.common.timeTopic {
+		if b.Partition.Topic == a.timeTopic && a.common.topics[a.timeTopic] {
 			orders, err := tick.ReadOrders(b.Batch)
 			t.Moment.Announcements = orders.Announcements
 			return err
