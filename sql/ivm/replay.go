@@ -25,7 +25,8 @@ import (
 // emits the computed rows on which the old query's output expressions failed. And it holds back the events on which the old query failed, and
 // applies them at the end. Those events are not late then, because they have held the watermark back.
 func (r *resumer) replay(ctx context.Context, latePoints []latePoint, yield func(processors.Batch) error) error {
-	// While SelectResults is in force, only the computed rows on which the old query failed reach the output, so that output is emitted.
+	// The replay's output is normally discarded, because the view has stored it already. If the old query failed on some results, those are
+	// missing from the view. SelectResults then filters out all other results, and the output is emitted.
 	if r.timed.correctable && r.timed.moment.AwaitsCorrection {
 		r.timed.SelectResults(r.takeFailedResults)
 		r.yieldReplayed = yield

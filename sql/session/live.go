@@ -173,8 +173,9 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	if err != nil {
 		return nil, err
 	}
-	// A binding that is not empty describes the query's row security policies, so compile may accept them.
-	if err := l.compile(optimize.Optimize(query), binding != ""); err != nil {
+	// compile refuses row security policies unless bindLive has described them in binding, by which a later change of them is noticed.
+	hasBoundPolicies := binding != ""
+	if err := l.compile(optimize.Optimize(query), hasBoundPolicies); err != nil {
 		// A merged view stores partial results that each query must combine, so its changed rows are not changes of its result.
 		if i := slices.IndexFunc(l.named, (*catalog.Relation).Merged); i >= 0 {
 			return nil, errs.SQL(codes.FeatureNotSupported, "the query cannot be kept live: materialized view %q is merged from its shards when it is read", l.named[i].Name).
@@ -184,7 +185,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	}
 	slices.Reverse(l.steps)
 	if isOrdered(p) {
-		if err := l.compileOrder(query, binding != ""); err != nil {
+		if err := l.compileOrder(query, hasBoundPolicies); err != nil {
 			return nil, err
 		}
 	}

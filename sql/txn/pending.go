@@ -229,8 +229,8 @@ func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Re
 		at = minPosition(at, written)
 	}
 	s.mu.Unlock()
-	return s.o.WaitApplied(ctx, minPosition(at, s.o.Log.End()))
 	// An acknowledged commit is durable, so the wait never needs to go beyond the durable end of the log.
+	return s.o.WaitApplied(ctx, minPosition(at, s.o.Log.End()))
 }
 
 func minPosition(a, b log.Position) log.Position {

@@ -30,7 +30,8 @@ func findGroups(snap *catalog.Snapshot) (groups []group) {
 	}
 	relations := snap.Relations()
 	for _, rel := range relations {
-		// The exchanged views from which rel is computed belong together. If rel is itself exchanged, its sharded inputs join that set.
+		// An exchanged view needs partial results or watermarks of all shards. Those that rel reads, directly or not, must be in one group.
+		// If rel is itself exchanged, its sharded inputs join that set, which connects rel to the other views that read them.
 		together := snap.ExchangedSources(rel)
 		if rel.Exchanged() {
 			together = append(together, slices.DeleteFunc(snap.WithSources(rel), func(in *catalog.Relation) bool { return !snap.Sharded(in) })...)

@@ -128,7 +128,8 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 		return min(wait, interval)
 	}
 	orders := tick.Orders{Expire: c.findExpirable(c.o.Clock.Now())}
-	// Rows expire only at a full cut. If the expiration is overdue, no view is exempted. Otherwise a cut with exemptions omits the expiration.
+	// Rows may expire only at a cut at which every view ends a step. A cut that exempts slow views therefore postpones the expiration, and
+	// after maxExpiryDelay no view is exempted.
 	if len(orders.Expire) > 0 && time.Since(cuts.lastFullCutAt) >= maxExpiryDelay {
 		slow = nil
 	}
