@@ -86,6 +86,11 @@ func Open(dir string, o Options) (*DB, error) {
 		CompactionEnd:   func(info pebble.CompactionInfo) { db.endJob(info.Err, false) },
 		FlushEnd:        func(info pebble.FlushInfo) { db.endJob(info.Err, true) },
 	}
+	// If Open fails, as on a full disk, Pebble leaves the goroutine of its default scheduler running. That goroutine only starts further
+	// compactions when their limit rises, so a database with the default limit of one does without it.
+	if p.CompactionConcurrencyRange == nil {
+		p.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
+	}
 	var err error
 	if db.DB, err = pebble.Open(dir, p); err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -314,4 +315,20 @@ func TestCheckpointGivesUpOnAFullDisk(t *testing.T) {
 			t.Error("the abandoned checkpoint has stayed")
 		}
 	})
+}
+
+// A view tries again and again to open its store on a full disk.
+func TestFailedOpenLeavesNoGoroutine(t *testing.T) {
+	d := newDisk(syscall.ENOSPC, writesTo(".dbtmp"))
+	d.broken.Store(true)
+	const tries = 20
+	before := runtime.NumGoroutine()
+	for range tries {
+		if _, err := OpenMap(d, "map", 0); !vfs.Scarce(err) {
+			t.Fatal(err)
+		}
+	}
+	if left := runtime.NumGoroutine() - before; left >= tries {
+		t.Errorf("%d goroutines are left", left)
+	}
 }
