@@ -171,6 +171,7 @@ type Spill struct {
 	State       bool          // views keep no state in memory between steps: see runner.Options
 	Checkpoint  int64         // records after which the views are saved: see runner.Options
 	Circuit     circuit.Sizes // of the pieces and partitions of circuits: see runner.Options
+	Columns     limit.Bytes   // of a relation's rows that the column store keeps in memory: see columnar.Options.RelationTail
 	Changes     limit.Bytes   // of the changes that wait for views: see runner.Options
 	// CheckpointInterval is the longest time between two checkpoints: see runner.Options.
 	CheckpointInterval time.Duration

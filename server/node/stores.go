@@ -91,7 +91,7 @@ func (n *Node) openHeapsAndColumns() (err error) {
 		return n.explainOpenFailure("views", err)
 	}
 	n.onClose(n.Views.Close)
-	columns := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar"), TolerateDamage: true,
+	columns := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar"), TolerateDamage: true, RelationTail: n.config.Spill.Columns,
 		Bind:        func(t row.Type) row.Type { return n.Catalog.Bind(t) },
 		MayCompress: func() bool { return log.LevelOf(n.Log) > log.LevelChecked }}
 	if n.Columnar, err = columnar.Open(n.budget.Columns(columns)); err != nil {

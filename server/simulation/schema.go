@@ -70,6 +70,7 @@ var sizes = map[string]func(*node.Config){
 	"small-ticks":          func(c *node.Config) { c.Spill.Tick = 7 },
 	"slow-commits":         func(c *node.Config) { c.Spill.Commit = 1 },
 	"small-batches":        func(c *node.Config) { c.Spill.Batch = 2 * limit.KiB },
+	"small-columns":        func(c *node.Config) { c.Spill.Columns = limit.KiB },
 	"small-queries":        func(c *node.Config) { c.Spill.Query = 8 * limit.KiB },
 	"small-pieces":         func(c *node.Config) { c.Spill.Circuit.Piece = 200 },
 	"partitioned-state":    func(c *node.Config) { c.Spill.Circuit.Partition = 1 },

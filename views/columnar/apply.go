@@ -259,8 +259,7 @@ func (s *Store) checkChange(pos delta.Position, c *RelationChange) error {
 			if err := checkStorable(c.Rows.Schema()); err != nil {
 				return err
 			}
-			_, err := r.checkSchema(c.Rows.Schema())
-			return err
+			return r.checkSchema(c.Rows.Schema())
 		}
 	}
 	return nil

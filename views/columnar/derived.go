@@ -100,7 +100,7 @@ func (s *Store) extend(e Extension) (full bool, err error) {
 	}
 	defer s.publishDerived(r)
 	if !r.schema.Equal(e.Rows.Schema()) {
-		if _, err := r.checkSchema(e.Rows.Schema()); err != nil {
+		if err := r.checkSchema(e.Rows.Schema()); err != nil {
 			return false, err
 		}
 		// No tail has been prepared for the new schema, so the argument is nil, and widen creates one.

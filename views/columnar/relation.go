@@ -181,19 +181,22 @@ func (r *relation) addKey(h keyHash) {
 }
 
 // checkSchema returns an error unless rows with the given schema can be added to r. The schema must begin with columns of r's types, and may
-// have more columns at the end. wider reports that the schema differs from r's, by more columns or by a column's name or nullability.
-func (r *relation) checkSchema(schema *arrow.Schema) (wider bool, err error) {
+// have more columns at the end.
+//
+// A relation that stores no rows accepts any schema. A flush lists such a relation at an earlier Position but with its newest schema, so a
+// replay may bring rows from before a column was added or changed.
+func (r *relation) checkSchema(schema *arrow.Schema) error {
+	if len(r.segments) == 0 && len(r.tails()) == 0 {
+		return nil
+	}
 	old := r.schema
 	if schema.NumFields() < old.NumFields() {
-		return false, errs.New(errs.Unsupported, "columnar: relation %d has %d columns, rows with %d cannot follow", r.id, old.NumFields(), schema.NumFields())
+		return errs.New(errs.Unsupported, "columnar: relation %d has %d columns, rows with %d cannot follow", r.id, old.NumFields(), schema.NumFields())
 	}
-	same := schema.NumFields() == old.NumFields()
 	for i, f := range old.Fields() {
-		g := schema.Field(i)
-		if !arrow.TypeEqual(f.Type, g.Type) {
-			return false, errs.New(errs.Unsupported, "columnar: column %q of relation %d is %v, rows with %v cannot follow", f.Name, r.id, f.Type, g.Type)
+		if g := schema.Field(i); !arrow.TypeEqual(f.Type, g.Type) {
+			return errs.New(errs.Unsupported, "columnar: column %q of relation %d is %v, rows with %v cannot follow", f.Name, r.id, f.Type, g.Type)
 		}
-		same = same && f.Name == g.Name && f.Nullable == g.Nullable
 	}
-	return !same, nil
+	return nil
 }

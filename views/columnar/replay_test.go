@@ -7,6 +7,8 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
+	"github.com/apache/arrow/go/v17/arrow/memory"
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -53,5 +55,47 @@ func TestReplayFlushesWhileOthersAreAhead(t *testing.T) {
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("relation %d has %d rows, want %d (%v)", id, len(got), len(want), err)
 		}
+	}
+}
+
+// The flush of the stream lists the other relation, which has no rows on disk, with the schema that it has by then.
+func TestReplayBringsAnEarlierSchema(t *testing.T) {
+	const other = stream + 1
+	wide := arrow.NewSchema(append(narrow.Fields(), arrow.Field{Name: "added", Type: arrow.PrimitiveTypes.Int64, Nullable: true}), nil)
+	retyped := arrow.NewSchema([]arrow.Field{narrow.Field(1), narrow.Field(0)}, nil)
+	noRows := func(schema *arrow.Schema) RelationChange {
+		return RelationChange{Relation: other, Rows: array.NewRecordBuilder(memory.DefaultAllocator, schema).NewRecord()}
+	}
+	first := streamRows(7)
+	first.Relation = other
+	for name, c := range map[string]struct {
+		changes []RelationChange
+		schema  *arrow.Schema
+		rows    int64
+	}{
+		"a new column": {[]RelationChange{first, noRows(wide)}, wide, 1},
+		"a new type":   {[]RelationChange{first, {Relation: other, Drop: true}, noRows(retyped)}, retyped, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := pebblevfs.NewCrashableMem()
+			applyAll := func(s *Store) (err error) {
+				for i, change := range append(c.changes, streamRows(make([]int64, 1000)...)) {
+					err = errors.Join(err, s.Apply(at(uint64(i+1)), change))
+				}
+				return err
+			}
+			s := openStore(t, Options{FS: disk, RelationTail: 4 << 10})
+			defer s.Close()
+			if err := errors.Join(applyAll(s), s.flush(overBudgetOnly)); err != nil {
+				t.Fatal(err)
+			}
+			recovered := openStore(t, Options{FS: disk.CrashClone(pebblevfs.CrashCloneCfg{})})
+			defer recovered.Close()
+			snap := snapshotOf(t, recovered, applyAll(recovered))
+			defer snap.Close()
+			if r, _ := snap.Relation(other); !r.Schema.Equal(c.schema) || r.Rows != c.rows {
+				t.Errorf("%d rows of %v", r.Rows, r.Schema)
+			}
+		})
 	}
 }

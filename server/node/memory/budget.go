@@ -60,7 +60,7 @@ func (b Budget) ViewRows(o heap.Options) heap.Options {
 
 // Columns are the sizes of a column store's rows that are not in files yet.
 func (b Budget) Columns(o columnar.Options) columnar.Options {
-	o.RelationTail = b.Fraction(64, 32*limit.MiB)
+	o.RelationTail = cmp.Or(o.RelationTail, b.Fraction(64, 32*limit.MiB))
 	o.AllTails = b.Fraction(32, 128*limit.MiB)
 	o.Locators = b.Total / 40
 	return o
