@@ -207,7 +207,7 @@ func (b *Bound) GroupsByKeyOf(r *catalog.Relation) bool { return slices.Contains
 
 // Names reports whether the text names a relation, in FROM or in a regclass literal.
 func (b *Bound) Names(r *catalog.Relation) bool {
-	return slices.Contains(b.a.dependencies(b.a.st.Tree), r.ID)
+	return slices.Contains(b.a.dependencies(b.a.st.Tree), r.ID) || slices.Contains(catalog.RegclassesIn(*b.text.SQL), r.ID)
 }
 
 // UsesType reports whether the text names a user's type, or has a literal of it.

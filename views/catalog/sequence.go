@@ -77,11 +77,14 @@ func NextValue(sequence delta.RelationID) string {
 }
 
 // Uses lists the relations that a column's default names.
-func (c *Column) Uses() (ids []delta.RelationID) {
-	if !strings.Contains(c.Default, "::regclass") {
+func (c *Column) Uses() []delta.RelationID { return RegclassesIn(c.Default) }
+
+// RegclassesIn lists the relations that a stored expression names as constants, as the argument of nextval does.
+func RegclassesIn(text string) (ids []delta.RelationID) {
+	if !strings.Contains(text, "::regclass") {
 		return nil
 	}
-	for _, m := range regclassPattern.FindAllStringSubmatch(c.Default, -1) {
+	for _, m := range regclassPattern.FindAllStringSubmatch(text, -1) {
 		if id, err := strconv.ParseUint(m[1], 10, 32); err == nil {
 			ids = append(ids, delta.RelationID(id))
 		}

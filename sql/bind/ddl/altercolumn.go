@@ -99,7 +99,7 @@ func (x *alteration) dropColumnAt(i int, c *pg.AlterTableCmd) (bool, error) {
 	if slices.Contains(x.rel.Key, i) {
 		d.foreignKeys(x.out.Old, what)
 	}
-	d.ownedSequences(x.rel.Columns[i].Owns...)
+	d.sequencesOfColumn(x, i, x.rel.Columns[i].Owns...)
 	d.users(x.out.Old, what, func(b *bind.Bound) bool {
 		return b.Reads(x.out.Old, i) || slices.Contains(x.rel.Key, i) && b.GroupsByKeyOf(x.out.Old)
 	})

@@ -59,13 +59,17 @@ func (d *dependency) foreignKeys(r *catalog.Relation, on string) {
 // defaults notes the columns of tables that stay whose values come from a sequence. They lose their default with it.
 func (d *dependency) defaults(sequence delta.RelationID, on string) {
 	for _, t := range d.a.o.Catalog.Users(sequence) {
-		if slices.Contains(d.gone, t) {
-			continue
+		if !slices.Contains(d.gone, t) {
+			d.defaultsAmong(t, t.Columns, sequence, on)
 		}
-		for i := range t.Columns {
-			if slices.Contains(t.Columns[i].Uses(), sequence) {
-				d.list = append(d.list, plan.Dependent{Text: "default value for column " + parse.QuoteName(t.Columns[i].Name) + " of " + d.a.Describe(t), On: on})
-			}
+	}
+}
+
+// defaultsAmong is defaults for some columns of the table t.
+func (d *dependency) defaultsAmong(t *catalog.Relation, columns []catalog.Column, sequence delta.RelationID, on string) {
+	for i := range columns {
+		if slices.Contains(columns[i].Uses(), sequence) {
+			d.list = append(d.list, plan.Dependent{Text: "default value for column " + parse.QuoteName(columns[i].Name) + " of " + d.a.Describe(t), On: on})
 		}
 	}
 }
@@ -82,12 +86,25 @@ func (d *dependency) relation(r *catalog.Relation, on string) {
 	}
 }
 
-// ownedSequences notes all that depends on the sequences that are dropped with a column, or with its identity.
+// ownedSequences notes all that depends on the sequences that are dropped with a column, except the parts of the relations in d.gone.
 func (d *dependency) ownedSequences(ids ...delta.RelationID) {
 	for _, id := range ids {
 		if s, ok := d.a.o.Catalog.ByID(id); ok {
 			d.defaults(id, d.a.Describe(s))
 			d.readers(s, d.a.Describe(s))
+		}
+	}
+}
+
+// sequencesOfColumn notes all that depends on the sequences that x drops with a column or with its identity. The table itself stays, so its
+// policies and the defaults of its other columns count too.
+func (d *dependency) sequencesOfColumn(x *alteration, column int, ids ...delta.RelationID) {
+	d.ownedSequences(ids...)
+	others := slices.Delete(slices.Clone(x.rel.Columns), column, column+1)
+	for _, id := range ids {
+		if s, ok := d.a.o.Catalog.ByID(id); ok {
+			d.defaultsAmong(x.out.Old, others, id, d.a.Describe(s))
+			d.policies(d.a.Describe(s), x.out.Old, func(b *bind.Bound) bool { return b.Names(s) })
 		}
 	}
 }
@@ -132,7 +149,7 @@ func (d *dependency) adviceToCopy() string {
 
 // policies notes the policies of tables that stay for which uses is true. own is a table whose policies count even without a subquery.
 func (d *dependency) policies(on string, own *catalog.Relation, uses func(*bind.Bound) bool) {
-	hasDependencies := func(p catalog.Policy) bool { return len(p.DependsOn) > 0 }
+	hasDependencies := func(p catalog.Policy) bool { return len(p.DependsOn)+len(catalog.RegclassesIn(p.Using+p.Check)) > 0 }
 	for _, r := range d.a.o.Catalog.WithPolicies() {
 		mayDepend := r == own || !slices.Contains(d.gone, r) && slices.ContainsFunc(r.Policies, hasDependencies)
 		if !mayDepend {

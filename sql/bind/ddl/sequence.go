@@ -326,7 +326,7 @@ func (x *alteration) identityCommand(c *pg.AlterTableCmd) (bool, error) {
 			return false, errs.SQL(codes.FeatureNotSupported, "column %q of relation %q becomes an identity column in the same statement", col.Name, x.rel.Name)
 		}
 		d := &dependency{a: x.a, gone: []*catalog.Relation{x.out.Old}}
-		d.ownedSequences(col.Owns[0])
+		d.sequencesOfColumn(x, i, col.Owns[0])
 		if len(d.list) > 0 { // DROP IDENTITY has no CASCADE.
 			return false, errs.SQL(codes.DependentObjectsStillExist, "cannot drop %s because other objects depend on it", d.list[0].On).
 				WithDetail("%s depends on %s", d.list[0].Text, d.list[0].On)
