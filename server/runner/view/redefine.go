@@ -142,8 +142,7 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
 	retries := readable && k.isRetryDue(k.o.Clock.Now())
-	// In a replay, an input view without a running circuit may be unable to supply its changes (readsUnrecorded).
-	lacksChanges := !readable && v.needsStepTo(t.To) && t.readsUnrecorded(v)
+	lacksChanges := !readable && v.needsStepTo(t.To) && k.lacksReplayedChanges(t)
 	if retries || lacksChanges || k.losesInputRows(t) {
 		k.open(v.rel)
 	}
@@ -161,7 +160,7 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 
 // isReopenedBy reports whether adaptToInputs may empty the view's circuit in the step t, so that the step must not be skipped.
 func (k *Task) isReopenedBy(t *Step) bool {
-	if k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) {
+	if k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || k.lacksReplayedChanges(t) {
 		return true
 	}
 	wasComputedAgain := func(in Input) bool { return in.filledAt(t) != nil }
