@@ -120,6 +120,7 @@ type Applier struct {
 func New(o *tick.Options, start log.Position, cuts []log.Position) *Applier {
 	a := newApplier(o, o.Log.End())
 	a.pos, a.tickEnds = start, cuts
+	a.isClusterLog = a.hasLaterCut(start)
 	a.background = &background{queue: workers.NewQueue[delta.RelationID](o.QueueBytes()), omitted: o.Tables.Omissions()}
 	return a
 }

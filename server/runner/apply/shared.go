@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -101,10 +102,13 @@ func compileIfValid(o *tick.Options, view *catalog.Relation, snap *catalog.Snaps
 // leader has recorded there.
 //
 // In a cluster, the passing of time alone closes windows only at shared cuts. A single node that replays a cluster's log, as after a restore,
-// must close them at the same Positions. It therefore acts as a member from the first cut of a cluster until the next start of a server.
+// must close them at the same Positions. It therefore acts as a member for the whole term of each leader that has appended a cut.
 func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 	orders := a.ordersOf(last)
-	a.isClusterLog = orders.InCluster || a.isClusterLog && !orders.Start
+	if orders.Start {
+		a.isClusterLog = a.hasLaterCut(last.Position)
+	}
+	a.isClusterLog = a.isClusterLog || orders.InCluster
 	t.Moment.Replicated = a.o.Replicated || a.isClusterLog
 	if !t.Moment.Replicated {
 		return a.noteAnnouncements(t, last)
@@ -124,6 +128,35 @@ func (a *Applier) noteCut(t *tick.Tick, last *log.Entry) (err error) {
 		}
 	}
 	return err
+}
+
+// hasLaterCut reports whether a replay on a single node will meet a cut of a cluster after the Position at, before the next start of a server.
+// The appends in between were then written by that cluster too. If the time topic cannot be read, the replay learns that only at the cut.
+func (a *Applier) hasLaterCut(at log.Position) bool {
+	topic, ok := a.o.Log.Topic(catalog.TimeTopic)
+	if !ok || a.o.Replicated || !at.Less(a.replayEnd) {
+		return false
+	}
+	p := log.Partition{Topic: topic.ID}
+	offset, err := a.o.Log.EndAt(p, at)
+	for err == nil {
+		var batches []byte
+		batches, err = a.o.Log.Read(context.Background(), p, offset, log.ReadLimit{MaxBytes: 64 << 10, IncludeDeleted: true})
+		before := offset
+		for b, damage := range record.Batches(batches) {
+			if damage != nil {
+				return false
+			}
+			if orders, _ := tick.ReadOrders(b.Bytes); orders.Start || orders.InCluster {
+				return !orders.Start
+			}
+			offset = b.LastOffset() + 1
+		}
+		if offset <= before {
+			break
+		}
+	}
+	return false
 }
 
 // hasPublishedView reports whether a publication resumes sending a view's changes from the Position at, and that Position precedes the last
