@@ -24,11 +24,8 @@ func holdLargeUpdate(t *testing.T, config node.Config) (s *nodetest.Server, c *p
 		"CREATE TABLE events (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM big",
 		"CREATE MATERIALIZED VIEW children AS SELECT count(*) FROM child", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small")
 	saveCheckpoint(t, s)
-	for _, rel := range s.Catalog.Current().Relations() {
-		if rel.Name == "big" {
-			slow.hold(rel.ID)
-		}
-	}
+	big, _ := s.Catalog.Current().Lookup("public", "big")
+	slow.hold(big.ID)
 	writer, committed := s.Connect(t), make(chan error, 1)
 	go func() {
 		_, err := writer.Exec(context.Background(), "UPDATE big SET n = 1; INSERT INTO big VALUES (1000, 1); INSERT INTO events VALUES (1)")
@@ -90,11 +87,8 @@ func TestLargeProducedBatchDelaysNoOtherRelation(t *testing.T) {
 		"CREATE MATERIALIZED VIEW total AS SELECT sum(u) FROM big", "INSERT INTO small VALUES (1)")
 	saveCheckpoint(t, s)
 	answers(t, c, "TABLE small", "1")
-	for _, rel := range s.Catalog.Current().Relations() {
-		if rel.Name == "big" {
-			slow.hold(rel.ID)
-		}
-	}
+	big, _ := s.Catalog.Current().Lookup("public", "big")
+	slow.hold(big.ID)
 	var values []string
 	for id := range 101 { // The last record repeats the value of the first.
 		values = append(values, fmt.Sprintf(`{"id":%d,"u":%d}`, id, id%100))

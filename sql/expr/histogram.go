@@ -169,7 +169,7 @@ func storedPercentile(fraction, stored row.Value) (row.Value, error) {
 		return row.Null, err
 	}
 	total, values := int64(0), true
-	err := storedBins(stored, func(bin uint64, count int64) { total, values = total+count, values && bin >= firstValueBin })
+	err := storedBins(stored, func(bin uint64, count int64) { total, values = total+count, values && !IsRegisterBin(bin) })
 	if err != nil || !values {
 		return row.Null, notHistogram("percentile_agg")
 	}
@@ -207,7 +207,7 @@ func distinctCount(stored row.Value) (row.Value, error) {
 	const m = 1 << registerBits
 	empty, sum, registers := float64(m), 0.0, true
 	err := storedBins(stored, func(bin uint64, _ int64) {
-		empty, registers = empty-1, registers && bin < firstValueBin
+		empty, registers = empty-1, registers && IsRegisterBin(bin)
 		sum += math.Ldexp(1, -int(bin%(1<<rankBits)))
 	})
 	if err != nil || !registers || empty < 0 {

@@ -68,19 +68,24 @@ func (a *Applier) isSlow(e *log.Entry) bool {
 	if a.isLarge(e) {
 		return true
 	}
-	heapRows := sumRecords(e, func(topic log.TopicID) int64 {
+	// Without contention a producer's appends stay in the main Applier, which is faster because it merges them into larger ticks.
+	if isProduced := e.Txn == 0; isProduced {
+		return a.isContended && a.countHeapRows(e) > int64(a.o.SlowRows)
+	}
+	heapRows := a.countHeapRows(e)
+	cost := heapRows*heapCost + countRecords(e) - heapRows
+	// A SQL commit is slow if its records are in earlier appends (e.Commits), or if it has too many rows or bytes.
+	return len(e.Commits) > 0 || cost > int64(a.o.SlowRows)*heapCost || batchBytes(e) > txn.SlowBytes
+}
+
+// countHeapRows returns how many records of an append go to tables and keyed streams.
+func (a *Applier) countHeapRows(e *log.Entry) int64 {
+	return sumRecords(e, func(topic log.TopicID) int64 {
 		if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && rel.AsTable().Kind == catalog.Table {
 			return 1
 		}
 		return 0
 	})
-	// Without contention a producer's appends stay in the main Applier, which is faster because it merges them into larger ticks.
-	if isProduced := e.Txn == 0; isProduced {
-		return a.isContended && heapRows > int64(a.o.SlowRows)
-	}
-	cost := heapRows*heapCost + countRecords(e) - heapRows
-	// A SQL commit is slow if its records are in earlier appends (e.Commits), or if it has too many rows or bytes.
-	return len(e.Commits) > 0 || cost > int64(a.o.SlowRows)*heapCost || batchBytes(e) > txn.SlowBytes
 }
 
 func batchBytes(e *log.Entry) (n int64) {

@@ -193,8 +193,8 @@ func (b *Backfill) fill(t *Step) error {
 }
 
 // inheritState copies the state of the sub-plans that the new view shares with the running view b.donor, so that they need not be
-// computed. The scheduler runs no step of b.donor meanwhile. The copy is skipped if it does not fit into memory, or if it could change
-// the result of a new plan.
+// computed. The scheduler runs no step of b.donor meanwhile. The copy is only an optimization, and is skipped if it could change the
+// result or does not fit into memory.
 func (b *Backfill) inheritState() error {
 	if b.donor == nil {
 		return nil
