@@ -25,7 +25,7 @@ var modeled = map[string]string{
 	"readings":   "SELECT id, v, ts FROM readings",
 }
 
-// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn.
+// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn or a swap.
 const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews WHERE schemaname NOT LIKE 'passing%' " +
 	"UNION ALL SELECT pubname, tablename FROM pg_publication_tables"
 
@@ -138,6 +138,9 @@ func (in *inspection) checkAll(worlds []*world) ([]*world, error) {
 		if err := in.checkDefinition(d, worlds); err != nil {
 			return nil, err
 		}
+	}
+	if err := in.checkSwaps(); err != nil {
+		return nil, err
 	}
 	if err := in.checkIndex("accounts"); err != nil {
 		return nil, err

@@ -213,6 +213,7 @@ var episodes = []step{
 	{25, (*generator).regret},
 	{25, (*generator).replaceStalled},
 	{10, (*generator).restoreAfterExpiry},
+	{15, (*generator).swapBeforeCheckpoint},
 }
 
 // add appends an operation from its text.

@@ -56,6 +56,7 @@ var operations = map[string]func(*run, Operation) error{
 	"index":      (*run).createIndex,
 	"add-column": (*run).addColumn,
 	"churn":      (*run).churn,
+	"swap":       (*run).swap,
 	"census":     (*run).takeCensus,
 	"redeclare":  (*run).redeclare,
 	"compact":    (*run).compact,
@@ -110,6 +111,8 @@ type run struct {
 	hadStoppedView bool
 	// hasLostCheckpoint is set once views may have been computed again from the rows that were left, which a restore does not repeat.
 	hasLostCheckpoint bool
+	// swappedTables are the tables that the operation "swap" has tried to create.
+	swappedTables []string
 	// censusStage counts the censusDefinitions that have been run.
 	censusStage int
 	// exited receives the address of a node that has ended its own process.

@@ -209,17 +209,18 @@ func (b *Batch) pruneAhead(floor delta.Position) (err error) {
 }
 
 func (s *Store) loadAhead() error {
-	if err := s.loadRelationPositions(metaAhead); err != nil {
+	raise := func(rel delta.RelationID, pos delta.Position) { s.mu.ahead[rel] = maxPosition(s.mu.ahead[rel], pos) }
+	if err := s.eachRelationPosition(metaAhead, raise); err != nil {
 		return err
 	}
-	return s.loadRelationPositions(metaReached)
+	return s.eachRelationPosition(metaReached, raise)
 }
 
-// loadRelationPositions raises the relations' Positions in memory to those stored under the key prefix name.
-func (s *Store) loadRelationPositions(name []byte) error {
+// eachRelationPosition calls fn with each relation that has a key with the prefix name, and with the Position that is stored there.
+func (s *Store) eachRelationPosition(name []byte, fn func(delta.RelationID, delta.Position)) error {
 	it, err := s.db.NewIter(metaBounds(name))
 	if err != nil {
-		return wrap("open", err)
+		return wrap("read Positions", err)
 	}
 	defer it.Close()
 	for it.First(); it.Valid(); it.Next() {
@@ -232,7 +233,7 @@ func (s *Store) loadRelationPositions(name []byte) error {
 		if err != nil {
 			return err
 		}
-		s.mu.ahead[rel] = maxPosition(s.mu.ahead[rel], pos)
+		fn(rel, pos)
 	}
-	return wrap("open", it.Error())
+	return wrap("read Positions", it.Error())
 }

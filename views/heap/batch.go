@@ -219,8 +219,8 @@ func (b *Batch) DeleteIndex(index delta.RelationID, entry []byte) error {
 	return b.afterWrite(b.b.Delete(pebbleKey, nil))
 }
 
-// Drop removes a relation's rows, undo records and statistics, and so makes its past unreadable. The batch must not have written to rel,
-// and nothing may write to it later. Ids are never reused.
+// Drop removes a relation's rows, undo records and statistics, and so makes its past unreadable. The batch must not have written to rel.
+// A relation that a replay may still read must be retired instead: see Retire.
 func (b *Batch) Drop(rel delta.RelationID) error {
 	for _, space := range []byte{spaceRow, spaceUndo} {
 		lo, hi := bounds(space, rel, nil, nil)

@@ -198,20 +198,14 @@ func (p *Purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 	for id, at := range last {
 		rel, ok := snap.ByID(id)
 		switch pub := p.Publisher.Awaits(snap, id, at); {
-		case !ok:
+		case !ok: // The undo records of a relation that was dropped after the checkpoint still exist, in one of the two heaps.
+			err = errors.Join(err, p.Tables.EraseUndo(id, at, nil), p.eraseUndoOfView(id, at))
 		case pub != nil && !rel.OnlyAdds() && !pub.Exports():
 			return errs.New(errs.Conflict, "publication %q has yet to send the deletions", pub.Name)
 		case rel.Kind == catalog.MaterializedView:
-			if err == nil {
-				err = p.Views.EraseUndo(id, at, nil)
-			}
-			if err == nil {
-				err = p.Views.EraseUndo(version.FaultsOf(id), at, nil)
-			}
+			err = errors.Join(err, p.eraseUndoOfView(id, at))
 		case rel.Kind == catalog.Rejected:
-			if err == nil {
-				err = p.Tables.EraseUndo(id, at, nil)
-			}
+			err = errors.Join(err, p.Tables.EraseUndo(id, at, nil))
 		}
 	}
 	for rel, keys := range catalog.KeysByRelation(erasures) {
@@ -225,6 +219,10 @@ func (p *Purger) purgeStores(ctx context.Context, erasures []*catalog.Erasure) (
 		}
 	}
 	return err
+}
+
+func (p *Purger) eraseUndoOfView(id delta.RelationID, through log.Position) error {
+	return errors.Join(p.Views.EraseUndo(id, through, nil), p.Views.EraseUndo(version.FaultsOf(id), through, nil))
 }
 
 // purgeSegments removes the erased records from their topics.

@@ -250,7 +250,6 @@ func (a *Applier) buildTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	// so a.size.isLarge is tested again after it.
 	if replaying {
 		a.touchReferring()
-		t.Replayed = slices.Collect(maps.Keys(a.touched))
 	}
 	if replaying && !a.size.isLarge {
 		err = a.readReplayed(t)

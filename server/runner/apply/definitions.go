@@ -47,8 +47,9 @@ func (a *Applier) applyDefinitions(t *tick.Tick, e *log.Entry) error {
 	return nil
 }
 
-// redefine removes from the heap the rows and indexes that the change of a definition has dropped. before is nil for a new relation, and after
-// is nil for a dropped relation. New indexes and rows are computed later: see derived.go.
+// redefine removes from the heap the indexes that the change of a definition has dropped. The rows of a dropped table stay until the next
+// checkpoint. before is nil for a new relation, and after is nil for a dropped relation. New indexes and rows are computed later: see
+// derived.go.
 func (a *Applier) redefine(before, after *catalog.Relation) error {
 	if a.o.Defined != nil {
 		a.o.Defined(before, after)
@@ -76,7 +77,7 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	}
 	if after == nil && before.Kind == catalog.Table {
 		delete(a.streamChanges, before.ID)
-		return a.batch.Drop(before.ID)
+		return a.batch.Retire(before.ID)
 	}
 	return nil
 }

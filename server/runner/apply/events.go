@@ -83,9 +83,9 @@ func (a *Applier) storeEvent(c *ingest.RecordChange) (err error) {
 	return err
 }
 
-// dropEvents removes a dropped keyed stream from the heap.
+// dropEvents removes the indexes of a dropped keyed stream from the heap. Its events stay until the next checkpoint.
 func (a *Applier) dropEvents(rel *catalog.Relation) error {
-	err := a.batch.Drop(rel.ID)
+	err := a.batch.Retire(rel.ID)
 	for _, id := range rel.Events.IndexIDs() {
 		if err == nil {
 			err = a.batch.DropIndex(id)

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 )
 
 // A checkpoint saves the state of every circuit (the operators of a view) at one Position, so that a restart replays the log only from
@@ -24,7 +25,8 @@ import (
 //  2. savingImages: A goroutine stores an image, which is a serialized copy, of the partitions of these operators.
 //  3. serializing: The source chooses the checkpoint's Position. When a view reaches it, the view writes the state that the images lack,
 //     without a sync.
-//  4. committing: A goroutine flushes the stores, syncs the files, and writes the manifest.
+//  4. committing: A goroutine flushes the stores, syncs the files, and writes the manifest. It then removes the relations that were
+//     dropped up to the checkpoint's Position, which no replay will read.
 //
 // The source calls beginCheckpoint, and then continueCheckpoint after each phase, which finally calls endCheckpoint. Ticks go on meanwhile,
 // except in completeCheckpoint, which waits for the running checkpoint, and in the method checkpoint, which also writes a new one. Other
@@ -377,8 +379,16 @@ func (s *checkpointRun) saveView(k *task) {
 	s.mu.cleanups = append(s.mu.cleanups, cleanup)
 }
 
-// commit is the last phase, which makes the stores and then the checkpoint durable.
-func (s *checkpointRun) commit(ctx context.Context) (err error) {
+// commit is the last phase.
+func (s *checkpointRun) commit(ctx context.Context) error {
+	if err := s.makeDurable(ctx); err != nil {
+		return err
+	}
+	return errors.Join(s.o.Tables.RemoveRetired(s.at, (*heap.Batch).Drop), s.o.Store.RemoveDropped(s.at))
+}
+
+// makeDurable makes the stores and then the checkpoint durable.
+func (s *checkpointRun) makeDurable(ctx context.Context) (err error) {
 	// The columnar copies of views (mirrors) are flushed first. saveView has marked each as valid at the checkpoint's Position, and the next
 	// change of a mirror removes that mark, so the marks should reach the disk as early as possible.
 	s.o.Store.FlushMirrors()

@@ -327,7 +327,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	o, s := c.o, c.o.scheduler
 	f := &frame{hasCommits: t.Span.Commits, group: c.group}
 	f.Frame = view.Frame{At: t.To, Catalog: t.Catalog, Moment: t.Moment, Orders: t.Orders, Expirations: c.pending.expirations, Merged: t.Merged,
-		Past: !c.isReadable(t), Arrival: c.time.arrival, Replayed: t.Replayed}
+		Past: !c.isReadable(t), Arrival: c.time.arrival}
 	f.Moment.Appends = nil
 	if t.OnlyErases {
 		f.Erasures = t.Erasures

@@ -37,8 +37,6 @@ type Tick struct {
 	// Large lists the tables whose changes do not fit in memory. Those changes are not in Edits, and must be read from the heap's undo
 	// records.
 	Large []*catalog.Relation
-	// Replayed lists the tables that the tick may have changed, if it is replayed and the heap has those changes already.
-	Replayed []delta.RelationID
 	// Parts replaces Streams if the streams' rows do not fit in memory, and is otherwise nil. It reads the rows from the log, and yields
 	// them piece by piece. Such a tick has one append.
 	// InParts lists the streams for which Parts may yield rows.

@@ -35,8 +35,6 @@ type Env struct {
 	repaired bool
 	// stops has the Positions at which views had stopped before they were replaced. A replay must stop them there again (stops.go).
 	stops map[delta.RelationID][]recordedStop
-	// dropped has the relations that the log had dropped by the time of the start. It is nil if the start has nothing to replay.
-	dropped map[delta.RelationID]bool
 }
 
 // Open initializes the rest of an Env whose fields Options, Replay and Neighbours the caller has set.

@@ -118,7 +118,7 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	}
 	// A downsampling view with a retention does not store its expired time buckets, so its stored rows do not show all its changes.
 	isExpiringTier := v.rel.Expires() && !v.rel.AppendOnly
-	o.hasUnrecordedChanges = !o.Running && (isExpiringTier || k.isDroppedInStore(t) || t.readsUnrecorded(v))
+	o.hasUnrecordedChanges = !o.Running && (isExpiringTier || t.readsUnrecorded(v))
 	uncomputed, err := k.isUncomputed(t.To)
 	if uncomputed {
 		o.Broken = errNotComputed

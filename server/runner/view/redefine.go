@@ -36,7 +36,6 @@ func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error 
 	k.o.routes.remove(old.program)
 	// The view is dropped, or replaced under a new id. b is nil in a replay of a step whose writes are already stored.
 	if old.rel.ID != d.ID() && b != nil {
-		k.dropped = append(k.dropped, k.rows)
 		if err := k.rows.Drop(b); err != nil {
 			return err
 		}
@@ -142,7 +141,8 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 	v := k.v
 	readable := b != nil && t.isReadable()
 	retries := readable && k.isRetryDue(k.o.Clock.Now())
-	lacksChanges := !readable && v.needsStepTo(t.To) && k.lacksReplayedChanges(t)
+	// In a replay, an input view without a running circuit may be unable to supply its changes (readsUnrecorded).
+	lacksChanges := !readable && v.needsStepTo(t.To) && t.readsUnrecorded(v)
 	if retries || lacksChanges || k.losesInputRows(t) {
 		k.open(v.rel)
 	}
@@ -160,7 +160,7 @@ func (k *Task) adaptToInputs(t *Step, b *viewstore.Batch) {
 
 // isReopenedBy reports whether adaptToInputs may empty the view's circuit in the step t, so that the step must not be skipped.
 func (k *Task) isReopenedBy(t *Step) bool {
-	if k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || k.lacksReplayedChanges(t) {
+	if k.losesInputRows(t) || k.isRetryDue(k.o.Clock.Now()) || t.readsUnrecorded(k.v) {
 		return true
 	}
 	wasComputedAgain := func(in Input) bool { return in.filledAt(t) != nil }

@@ -18,26 +18,9 @@ import (
 //   - If a definition in the step has emptied the circuit (isDefinedIn), refill computes the state from all input rows, but writes no rows.
 //     It keeps that state only if the computed rows match the stored rows (agreesWithStored).
 
-// lacksReplayedChanges reports whether a replay cannot supply the changes of one of the view's inputs in the step t. The changes of a table
-// come from its undo records, which a later DROP has removed if the heap of tables is ahead of it. The circuit must not run without them,
-// because its readers would then get other changes than the stored rows have had.
-func (k *Task) lacksReplayedChanges(t *Step) bool {
-	isLost := func(id delta.RelationID) bool {
-		return k.o.dropped[id] && slices.Contains(k.v.inputs, id) && k.o.Changes.CountRows(id, t.Ticks.From, t.Ticks.To) == 0
-	}
-	return slices.ContainsFunc(t.Frame.Replayed, isLost) || t.readsUnrecorded(k.v)
-}
-
-// isDroppedInStore reports whether the heap of views is ahead of the replayed step t, and a later DROP has removed the view from it.
-func (k *Task) isDroppedInStore(t *Step) bool {
-	id := k.v.rel.ID
-	return k.o.dropped[id] && !k.o.Views.PositionOf(id).Less(t.To) && k.o.Views.Stats(id).Rows == 0
-}
-
 // readsUnrecorded reports whether v reads a view whose changes a replay cannot obtain. Such an input has no running circuit, and its
-// changes cannot be read from its stored rows either (emitStoredChanges). That applies to a view that its store has dropped since, and to a
-// downsampling view with a retention, whose expired time buckets are not stored. It applies in turn to any view without a running circuit
-// that reads such a view.
+// changes cannot be read from its stored rows either (emitStoredChanges). That applies to a downsampling view with a retention, whose
+// expired time buckets are not stored, and in turn to any view without a running circuit that reads such a view.
 func (t *Step) readsUnrecorded(v *view) bool {
 	return slices.ContainsFunc(t.Inputs, func(in Input) bool {
 		return in.Outcome != nil && in.Outcome.hasUnrecordedChanges && slices.Contains(v.inputs, in.Relation)

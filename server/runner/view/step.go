@@ -47,8 +47,6 @@ type Frame struct {
 	Merged bool
 	// Past is set if the tick is replayed after a restart and some store already has the writes of later ticks.
 	Past bool
-	// Replayed is tick.Tick.Replayed.
-	Replayed []delta.RelationID
 }
 
 // Ticks are the ticks in (From, To].

@@ -51,17 +51,17 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 }
 
 // ReadStops prepares a replay: it reads from the catalog's topic where views had stopped before they were replaced. It returns those
-// Positions, at which the replay must end its ticks. It also notes the relations that the log drops.
+// Positions, at which the replay must end its ticks.
 func (o *Env) ReadStops() (ends []log.Position, _ error) {
+	if o.Replicated {
+		return nil, nil
+	}
 	ctx := context.Background()
-	o.stops, o.dropped = map[delta.RelationID][]recordedStop{}, map[delta.RelationID]bool{}
+	o.stops = map[delta.RelationID][]recordedStop{}
 	reader := catalog.FollowTopic(ctx, o.Log, 0)
 	for reader.Next(ctx) {
 		for _, r := range reader.Records {
-			if r.Dropped {
-				o.dropped[r.ID] = true
-			}
-			if r.StoppedAfter.IsZero() || o.Replicated {
+			if r.StoppedAfter.IsZero() {
 				continue
 			}
 			id, stop := r.ID, recordedStop{r.StoppedAfter, r.Version}

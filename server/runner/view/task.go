@@ -34,9 +34,6 @@ type Task struct {
 	// v is nil before the step that defines the view, and after the step that drops it. rows is the view's stored rows.
 	v    *view
 	rows viewstore.Rows
-	// dropped has the stored rows of the views that the task has dropped or replaced under a new id, until publishRows completes their
-	// removal.
-	dropped []viewstore.Rows
 	// from and catalog are the start Position and the catalog of the last step that has begun.
 	from    log.Position
 	catalog *catalog.Snapshot
@@ -339,12 +336,6 @@ func (k *Task) publishRows(ctx context.Context, t *Step) error {
 	if t.To.Less(k.o.StoresAlignedAt) || k.o.WithoutViews {
 		return nil
 	}
-	for _, dropped := range k.dropped {
-		if _, err := dropped.Publish(ctx); err != nil {
-			return err
-		}
-	}
-	k.dropped = nil
 	changed, err := k.rows.Publish(ctx)
 	t.Wrote = t.Wrote || changed
 	return err

@@ -39,7 +39,7 @@ type appendedRows struct {
 	// rows in that store.
 	indexedRows
 	// head has the range of row numbers (ordinals) that the view has, including the changes of the uncommitted batch. exists is false before
-	// the view's first write, and after Drop.
+	// the view's first write.
 	head   head
 	exists bool
 	// isIncomplete is set when the column store has lost rows that are not in the journal.
@@ -236,11 +236,6 @@ func (a *appendedRows) Restart(ctx context.Context, b *Batch, isLost bool) (err 
 		a.head.Lost = b.Position()
 	}
 	return a.head.write(b, a.rel.ID)
-}
-
-func (a *appendedRows) Drop(b *Batch) error {
-	a.exists, a.columns.isBehind = false, true
-	return errors.Join(b.DeleteIndex(headsIndex, headKey(a.rel.ID)), b.DropIndex(a.rel.ID), a.drop(b))
 }
 
 func (a *appendedRows) Stage(ctx context.Context, since log.Position, d delta.Delta) error {

@@ -59,10 +59,6 @@ func (a *appendedRows) Publish(ctx context.Context) (bool, error) {
 	if !c.isBehind {
 		return false, nil
 	}
-	// The view was dropped, so its rows are discarded from the column store.
-	if !a.exists {
-		return true, a.Unstage()
-	}
 	trim := func() { a.o.Columnar.Trim(a.rel.ID, a.head.First, c.changedAt, a.head.Restarted, a.head.Lost) }
 	// Removed rows are trimmed before new rows are added. Otherwise the column store could put both into one range of rows that expire
 	// together.

@@ -63,7 +63,7 @@ func (h *heapRows) Restart(ctx context.Context, b *Batch, _ bool) error {
 
 func (h *heapRows) Drop(b *Batch) error {
 	h.mirrors.drop(h.rel.ID)
-	return h.drop(b)
+	return h.indexedRows.Drop(b)
 }
 
 func (h *heapRows) Stage(ctx context.Context, since log.Position, d delta.Delta) error {

@@ -111,8 +111,8 @@ func dropEntries(b *Batch, x *catalog.Index) error {
 	return errors.Join(b.DropIndex(x.ID), b.DropIndex(countsOf(x.ID)))
 }
 
-// drop removes the view's rows and indexes, and the metadata that is stored with them, such as its watermarks and its failing rows.
-func (r *indexedRows) drop(b *Batch) error {
+// Drop implements Rows.
+func (r *indexedRows) Drop(b *Batch) error {
 	id := r.rel.ID
 	for x := range r.rel.IndexesWithEntries() {
 		if err := dropEntries(b, x); err != nil {
@@ -122,5 +122,5 @@ func (r *indexedRows) drop(b *Batch) error {
 	if _, _, err := b.Delete(version.Failures, version.FailingKey(id)); err != nil {
 		return err
 	}
-	return errors.Join(b.Drop(id), b.DropUnknown(id), b.Drop(version.FaultsOf(id)), b.DropIndex(progressIndex(id)))
+	return b.Retire(id)
 }

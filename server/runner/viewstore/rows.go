@@ -2,6 +2,7 @@ package viewstore
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -43,7 +44,7 @@ type Rows interface {
 	Filter(ctx context.Context, b *Batch, keep func(rec arrow.Record, i int) bool, removed func(delta.Delta) error) error
 	// Restart removes all rows. If isLost is true, the view's earlier changes can no longer be read either.
 	Restart(ctx context.Context, b *Batch, isLost bool) error
-	// Drop removes the rows, their indexes, and the records of rows on which the view's query has failed.
+	// Drop removes the view's indexes. Its rows stay for a replay, until Store.RemoveDropped removes them.
 	Drop(b *Batch) error
 
 	// Stage is Write for a backfill, whose definition has not committed yet, so queries do not see the rows. since is the Position at which
@@ -103,6 +104,28 @@ func (s *Store) Rows(rel *catalog.Relation) Rows {
 	}
 	a.indexedRows = inHeap
 	return a
+}
+
+// RemoveDropped removes all that is stored for the views that were dropped at or before a Position. No replay may begin before that Position.
+func (s *Store) RemoveDropped(through log.Position) error {
+	var removed []delta.RelationID
+	err := s.o.Views.RemoveRetired(through, func(b *heap.Batch, id delta.RelationID) error {
+		removed = append(removed, id)
+		return errors.Join(
+			b.Drop(id),
+			b.DropUnknown(id),
+			b.Drop(version.FaultsOf(id)),
+			b.DropIndex(progressIndex(id)),
+			b.DropIndex(id), // This is the journal of an append-only view.
+			b.DeleteIndex(headsIndex, headKey(id)),
+		)
+	})
+	// If a crash keeps the rows from leaving the column store, the next start finds that they have no head, and discards them.
+	for _, id := range removed {
+		s.found.Delete(id)
+		s.o.Columnar.Discard(id)
+	}
+	return err
 }
 
 // flushPiece passes the rows collected in c to yield once they reach Options.PieceRows or Options.PieceBytes. Until then they stay in c.

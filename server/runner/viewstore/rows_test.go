@@ -133,7 +133,14 @@ func TestIndexesFollowTheRows(t *testing.T) {
 		f.define(f.rel)
 		f.expect(0, 6)
 		f.define(f.rel, byValue)
+		before := f.at
 		f.commit(f.rows.Drop)
+		for _, through := range []log.Position{before, f.at} {
+			f.expect(0, 6) // A replay from before the drop may still read the rows.
+			store, err := Open(f.o)
+			f.must(err)
+			f.must(store.RemoveDropped(through))
+		}
 		f.expect(0)
 	})
 }
