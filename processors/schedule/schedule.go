@@ -66,12 +66,6 @@ type span struct{ from, to Tick }
 // Awake reports whether the task has steps to take or to finish.
 func (t *Task[T]) Awake() bool { return t.awake }
 
-// Holds reports whether the task inspects the state of another task (Input.Held), which must therefore wait for it. An inspected task that is
-// ending (see EndWith) does not count.
-func (t *Task[T]) Holds() bool {
-	return slices.ContainsFunc(t.inputs, func(e *edge[T]) bool { return e.Held && e.Producer.last == never })
-}
-
 // Step is the work of a task on the ticks in (From, To].
 type Step[T any] struct {
 	Task     *Task[T]

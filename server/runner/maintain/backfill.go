@@ -122,6 +122,8 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	k := s.newTask()
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
+	k.dependsOnStepEnds = dependsOnStepEnds(fill.Rel, inputs)
+	s.mu.orderFree = nil
 	// An append-only view does not reuse another view's state, because that state would yield the rows in another order than the input has.
 	// Any other view reuses the donor's state if the donor has the same id or has no ticks left to process. Held makes the donor wait while
 	// its state is copied.
@@ -186,6 +188,7 @@ func (s *scheduler) abandon(k *task) error {
 	s.mu.Lock()
 	s.mu.backfills = slices.DeleteFunc(s.mu.backfills, func(other *task) bool { return other == k })
 	s.mu.plan.Abandon(k.scheduled)
+	s.mu.orderFree = nil
 	s.removeTask(k)
 	unused := k.dropVersions()
 	s.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A view whose every step is slow would never catch up if it had to end a step at each shared cut, a Position at which all members of a
@@ -25,6 +26,17 @@ type slowView struct {
 	step time.Duration
 	// withReaders has the view itself and all views that read it, directly or indirectly.
 	withReaders map[delta.RelationID]bool
+}
+
+type taskSet map[*task]bool
+
+// ids returns the ids of the tasks' views.
+func (set taskSet) ids() map[delta.RelationID]bool {
+	ids := map[delta.RelationID]bool{}
+	for k := range set {
+		ids[k.id] = true
+	}
+	return ids
 }
 
 // Exempt returns the views that are too slow to end a step at every shared cut, together with the views that read them. It is for other
@@ -60,9 +72,12 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 		if rel, ok := s.mu.newest.Catalog.ByID(k.id); !ok || rel.AppendOnly || cutSpacingFactor*step < interval {
 			continue
 		}
-		found := map[delta.RelationID]bool{}
-		if mayExempt && s.addWithReaders(found, k) {
-			slow = append(slow, slowView{k.id, step, found})
+		found := taskSet{}
+		isExemptible := mayExempt && s.addWithReaders(found, k)
+		// A backfill exists only on this member, so it cannot be in the list that all members share.
+		isReadByBackfill := slices.ContainsFunc(s.mu.backfills, func(backfill *task) bool { return found[backfill] })
+		if isExemptible && !isReadByBackfill {
+			slow = append(slow, slowView{k.id, step, found.ids()})
 		} else {
 			blocking = max(blocking, min(k.lastStepTimes[0], k.lastStepTimes[1]))
 		}
@@ -91,34 +106,29 @@ func (c *sharedCutState) exemptFromNext(slow []slowView, now time.Time) []delta.
 	return listWithReaders(slow)
 }
 
-// addWithReaders adds the view of the task k, and all views that read it directly or indirectly, to set. It returns false if one of them
-// cannot be exempted from ending its steps where other views do, because its rows may depend on where its steps end. The caller holds the
-// mutex, as for the methods below.
-func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool {
-	if set[k.id] {
+// dependsOnStepEnds reports whether the rows of the view rel, which has the given inputs, may depend on where its steps end. Such a view is
+// never exempt from ending a step, and neither are the views that it reads.
+func dependsOnStepEnds(rel *catalog.Relation, inputs []schedule.Input[*task]) bool {
+	// Final is set for a view with emit = 'on_window_close', and Temporal for a view with a temporal join.
+	dependsOnOrder := rel.Final || rel.Temporal || rel.AppendOnly
+	// The view keeps the rows of an earlier query, or has a retention.
+	dependsOnPast := rel.KeepsRows || rel.Expires()
+	// The view merges the partial results of shards, or computes such a result.
+	usesPartialResults := rel.Staged() || rel.PartOf != 0
+	// Package exchange, which merges the shards' results, may read a sharded view at any shared cut.
+	isReadAtCuts := rel.Spread != nil
+	inspectsState := slices.ContainsFunc(inputs, func(in schedule.Input[*task]) bool { return in.Held })
+	return dependsOnOrder || dependsOnPast || usesPartialResults || isReadAtCuts || inspectsState
+}
+
+// addWithReaders adds the task k, and all tasks that read its view directly or indirectly, to set. It returns false if the rows of one of
+// them may depend on where its steps end. The caller holds the mutex, as for the methods below.
+func (s *scheduler) addWithReaders(set taskSet, k *task) bool {
+	if set[k] {
 		return true
 	}
-	set[k.id] = true
-	rel, ok := s.mu.newest.Catalog.ByID(k.id)
-	if !ok {
-		return false
-	}
-	// Three kinds of view cannot be exempted:
-	//
-	//   - A view that depends on the order of its input: it has emit = 'on_window_close' (Final) or a temporal join, or it is append-only.
-	//   - A view that depends on its past: it keeps the rows of an earlier query (KeepsRows), or it has a retention.
-	//   - A view that merges (Staged) or computes (PartOf) the partial results of shards.
-	//
-	// Nor can a view that inspects the operator state of an input view (Holds).
-	dependsOnOrder := rel.Final || rel.Temporal || rel.AppendOnly
-	dependsOnPast := rel.KeepsRows || rel.Expires()
-	usesPartialResults := rel.Staged() || rel.PartOf != 0
-	if dependsOnOrder || dependsOnPast || usesPartialResults || k.scheduled.Holds() {
-		return false
-	}
-	// Spread is set for a sharded view. Package exchange, which merges the shards' results, may read such a view at any shared cut, so the view
-	// must not skip one.
-	if rel.Spread != nil && s.o.Versions.Keep > 0 {
+	set[k] = true
+	if k.dependsOnStepEnds {
 		return false
 	}
 	for reader := range s.mu.plan.Readers(k.id) {
@@ -129,11 +139,31 @@ func (s *scheduler) addWithReaders(set map[delta.RelationID]bool, k *task) bool 
 	return true
 }
 
+// findOrderFree returns the tasks that may end their steps anywhere, because neither their rows nor those of their readers depend on it.
+// The result is cached until a task's inputs change, and must not be modified.
+func (s *scheduler) findOrderFree() taskSet {
+	if s.mu.orderFree != nil {
+		return s.mu.orderFree
+	}
+	s.mu.orderFree = taskSet{}
+	var ordered []*task
+	for _, k := range *s.tasks.Load() {
+		s.mu.orderFree[k] = true
+		if k.dependsOnStepEnds {
+			ordered = append(ordered, k)
+		}
+	}
+	for _, k := range s.withProducers(ordered) {
+		delete(s.mu.orderFree, k)
+	}
+	return s.mu.orderFree
+}
+
 // findExemptTasks returns the tasks of the views in exempt, which the leader has exempted from ending a step at the newest tick.
 // Definitions may have changed since the leader decided, so it checks the list again. It returns nil if any listed view can no longer be
 // exempted, or is read by a view that is not listed.
 func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*task) {
-	found := map[delta.RelationID]bool{}
+	found := taskSet{}
 	for _, id := range exempt {
 		k := s.mu.byID[id]
 		if k == nil || !s.addWithReaders(found, k) {
@@ -151,5 +181,5 @@ func (s *scheduler) findExemptTasks(exempt []delta.RelationID) (exemptTasks []*t
 // schedule.Options.Passes.
 func (s *scheduler) isExemptAt(k *task, boundary schedule.Tick) bool {
 	i, found := findFrame(s.mu.boundaries, boundary)
-	return found && slices.Contains(s.mu.boundaries[i].exemptTasks, k)
+	return found && (s.mu.boundaries[i].orderFree[k] || slices.Contains(s.mu.boundaries[i].exemptTasks, k))
 }

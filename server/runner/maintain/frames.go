@@ -60,6 +60,9 @@ type frame struct {
 	isProvisional bool
 	// exemptTasks are the tasks of slow views that need not end a step at this frame, although all other tasks must: see exempt.go.
 	exemptTasks []*task
+	// orderFree is set if steps must end at this frame only to keep the next tick's changes apart from the earlier ones, as a temporal join
+	// needs. It has the tasks to which that does not matter.
+	orderFree taskSet
 	// version is the snapshot of the database at this tick. It is nil if the relations cannot be read at the tick, or if the snapshot has
 	// been closed. The field does not keep the snapshot open.
 	version versionRef
@@ -140,7 +143,7 @@ func (s *scheduler) endsGroup() bool {
 // endGroup marks the newest tick as a boundary, which means that no step may merge it with the next tick.
 func (s *scheduler) endGroup() {
 	f := s.mu.newest
-	f.exemptTasks = nil
+	f.exemptTasks, f.orderFree = nil, nil
 	s.endLinger()
 	if s.endsGroup() {
 		return

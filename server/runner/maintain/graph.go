@@ -76,7 +76,8 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 // connect sets the inputs of each task to those that its view has in the catalog snap. The new inputs apply to the given tick and all
 // later ticks.
 func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule.Tick) {
-	done := map[*task]bool{}
+	s.mu.orderFree = nil
+	done := taskSet{}
 	for _, k := range tasks {
 		if done[k] || s.mu.byID[k.id] != k {
 			continue
@@ -84,6 +85,7 @@ func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule
 		done[k] = true
 		rel, _ := snap.ByID(k.id)
 		inputs := s.inputsOf(rel, snap, view.AppendDefinitionsRead(nil, rel, snap))
+		k.dependsOnStepEnds = dependsOnStepEnds(rel, inputs)
 		// A view whose definition is in this tick takes over the circuit of its backfill, so its task must also wait for the backfill's task.
 		if n := len(k.definitions); n > 0 && k.definitions[n-1].tick == from && k.definitions[n-1].Fill != nil {
 			inputs = append(inputs, schedule.Input[*task]{Producer: k.definitions[n-1].backfillTask.scheduled, Held: true})

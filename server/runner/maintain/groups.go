@@ -5,15 +5,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/tick"
 )
 
 // A view that is behind catches up faster if it takes several ticks (batches of appends) in one step, but the step must fit into memory.
 // addToGroup therefore collects consecutive ticks into groups with a bounded number of records and bytes. The end of a group is a boundary,
-// at which a step must end. There are two exceptions:
+// at which a step must end. There are three exceptions:
 //
+//   - A boundary inside a group keeps the order of two ticks, such as an event and a later change of the table that it looks up. Only the
+//     views whose rows depend on that order end a step there. findOrderFree finds the others.
 //   - A slow view with little input of its own may pass the boundary. findUnconcernedTasks finds the tasks of such views.
 //   - The limit on records (Options.Merging) changes over time. A boundary that exists only because of a limit is provisional, and widenGroup
 //     removes it if the two groups fit into one step later.
@@ -28,14 +29,20 @@ func (r *Views) MergeLimit() int64 { return r.o.Merging.Limit() }
 
 // group describes consecutive ticks that a view may take in one step. Its size is bounded so that the step fits into memory.
 type group struct {
+	// span describes the ticks since the last boundary.
 	span           tick.Span
 	records, bytes int64
+}
+
+// hasRoom reports whether the ticks of next can be added to g within the limits on records and bytes.
+func (g *group) hasRoom(o *options, next group) bool {
+	return g.records+next.records <= o.Merging.Limit() && g.bytes+next.bytes <= o.QueueBytes()/2
 }
 
 // extend adds the ticks of next to g, and reports whether it has done so. It refuses if the combined group would exceed the limits on
 // records and bytes, or if the appends of the two groups must not be merged into one step.
 func (g *group) extend(o *options, next group) bool {
-	if g.records+next.records > o.Merging.Limit() || g.bytes+next.bytes > o.QueueBytes()/2 || !g.span.Extend(next.span) {
+	if !g.hasRoom(o, next) || !g.span.Extend(next.span) {
 		return false
 	}
 	g.records, g.bytes = g.records+next.records, g.bytes+next.bytes
@@ -56,39 +63,52 @@ func (c *source) addToGroup(t *tick.Tick, size int64) {
 		s.endGroup()
 	case !entersCell && c.group.extend(c.o, next):
 		return
+	// The tick fits into the group, but some view must not take it in one step with the tick before it.
+	case !entersCell && c.group.hasRoom(c.o, next) && !s.endsGroup():
+		s.endGroup()
+		s.mu.newest.orderFree = s.findOrderFree()
+		next.records += c.group.records
+		next.bytes += c.group.bytes
 	// The tick does not fit into the group. Unless it enters a new cell, widenGroup may remove this boundary again when the limits have grown.
 	case !s.endsGroup():
 		s.endGroup()
 		s.mu.newest.isProvisional = !entersCell
-		s.mu.newest.exemptTasks = s.findUnconcernedTasks()
+		s.mu.newest.exemptTasks = s.findUnconcernedTasks(s.isSlowNow)
 	}
 	c.group = next
 }
 
-// findUnconcernedTasks returns the tasks that need not end a step at the newest tick, although other tasks must. They are the tasks of
-// slow views and of the views that read those. Their rows must not depend on where their steps end, and they must have had little input
-// since the last tick at which they had to end a step. The caller holds the mutex.
-func (s *scheduler) findUnconcernedTasks() []*task {
-	// The last boundary is the newest tick itself, so previous is the boundary before it.
+// isSlowNow reports whether the task is a backfill, or its last or running step has been slow.
+func (s *scheduler) isSlowNow(k *task) bool {
+	return k.isBackfill() || k.wasSlow || slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > 2*quickTimeSlice
+}
+
+// findUnconcernedTasks returns the tasks that need not end a step at the newest tick, although other tasks must. They are among the tasks
+// for which isCandidate returns true, and the tasks that read those. Their rows must not depend on where their steps end, and they must
+// have had little input since the last tick at which they had to end a step. The caller holds the mutex.
+func (s *scheduler) findUnconcernedTasks(isCandidate func(*task) bool) []*task {
+	// previous is the end of the previous group.
 	var previous frame
-	if n := len(s.mu.boundaries); n > 1 {
-		previous = *s.mu.boundaries[n-2]
+	for _, f := range slices.Backward(s.mu.boundaries) {
+		if f != s.mu.newest && f.orderFree == nil {
+			previous = *f
+			break
+		}
 	}
 	// counted is the cache of countInput. passing has the tasks that may skip the boundary, with the input rows that each has accumulated.
 	counted, passing := map[*task]int64{}, map[*task]int64{}
 	for k := range s.eachAwake {
-		isSlow := k.wasSlow || slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > 2*quickTimeSlice
-		if _, passes := passing[k]; passes || !isSlow || s.mu.byID[k.id] != k {
+		isCurrent := s.mu.byID[k.id] == k || slices.Contains(s.mu.backfills, k)
+		if _, passes := passing[k]; passes || !isCandidate(k) || !isCurrent {
 			continue
 		}
-		withReaders := map[delta.RelationID]bool{}
+		withReaders := taskSet{}
 		if !s.addWithReaders(withReaders, k) {
 			continue
 		}
 		// A slow view and the views that read it skip the boundary together, and only if none of them has accumulated too much input.
 		rows, most := map[*task]int64{}, int64(0)
-		for id := range withReaders {
-			member := s.mu.byID[id]
+		for member := range withReaders {
 			rows[member] = s.countInput(member, previous.number, counted)
 			if slices.Contains(previous.exemptTasks, member) {
 				rows[member] += member.passedRows
@@ -132,7 +152,8 @@ func (s *scheduler) widenGroup(after schedule.Tick) {
 		end, next := s.mu.boundaries[i], s.mu.boundaries[i+1]
 		both := end.group
 		isTarget := func(t *step) bool { return t.end == end }
-		if !both.extend(s.o, next.group) {
+		// If next.orderFree is set, its group goes on after it, and the size of that group is not known here.
+		if next.orderFree != nil || !both.extend(s.o, next.group) {
 			return
 		}
 		if slices.ContainsFunc(s.mu.running, isTarget) || !s.mu.plan.DropBoundary(end.number) {

@@ -54,6 +54,8 @@ type scheduler struct {
 		burst  burst
 		// byID has the task of each view in the newest catalog.
 		byID map[delta.RelationID]*task
+		// orderFree caches the result of findOrderFree, or is nil.
+		orderFree taskSet
 		// states has the State of each view after its last step. statesShared is set while a snapshot of the database references the same map,
 		// which must then be copied before a change.
 		states       map[delta.RelationID]*version.State

@@ -396,6 +396,10 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 		if o.ReplayEnd.Less(t.To) {
 			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
 		}
+		// Nobody reads a backfill, so it needs no step that ends at a shared cut.
+		if o.ReplayEnd.Less(t.To) && t.Span.IsMergeable {
+			exemptTasks = append(exemptTasks, s.findUnconcernedTasks((*task).isBackfill)...)
+		}
 		// The first argument says that the tick had to end here, as it must at a shared cut, where all members of a cluster end a tick.
 		s.pinForQueries(t.Span.EndsMerge || t.Moment.Shared, exemptTasks)
 		s.endGroup()
@@ -404,7 +408,7 @@ func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion ve
 	} else if len(f.Expirations) > 0 {
 		// The views whose rows expire must end a step at this tick, because a step applies only the expirations of its last tick.
 		s.endGroup()
-		f.exemptTasks = s.findUnconcernedTasks()
+		f.exemptTasks = s.findUnconcernedTasks(s.isSlowNow)
 	}
 	unused = append(unused, s.forgetPassed()...)
 	s.dispatch()

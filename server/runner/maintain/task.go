@@ -62,6 +62,8 @@ type task struct {
 	wasSlow       bool
 	lastStepTimes [2]time.Duration
 	catchUp       catchUpMeter
+	// dependsOnStepEnds is set if the view's rows may depend on where its steps end, as those of a temporal join do.
+	dependsOnStepEnds bool
 	// wasExempt is set if the view was too slow to end a step at the cluster's last shared cut (exempt.go). The task then keeps open the
 	// snapshot at the next cut that applies to it, for the view's subscribers.
 	wasExempt bool
@@ -80,6 +82,8 @@ func (s *scheduler) newTask() *task {
 	k.addOutcome(k.Latest(), 0)
 	return k
 }
+
+func (k *task) isBackfill() bool { return k.Fill != nil }
 
 // outcomeAt returns the outcome that the view had at the end of a tick.
 func (k *task) outcomeAt(tick schedule.Tick) *view.Outcome {
