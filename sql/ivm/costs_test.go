@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -281,6 +282,25 @@ func TestLargeChangeComputesSubqueriesAboutOnce(t *testing.T) {
 	for _, n := range v.p.Nodes() {
 		if strings.HasPrefix(n.Label, "recompute") && n.Rows > 4*keys || v.rows != keys {
 			t.Errorf("%s has put out %d changes for %d rows", n.Label, n.Rows, v.rows)
+		}
+	}
+}
+
+// A join without keys would compare each new row with all rows of the other side, and allocate megabytes for that.
+func TestJoinOnArraysOrRecordsCostsItsPartners(t *testing.T) {
+	start, rows := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC), make([]row.Row, 1001)
+	for i := range rows {
+		rows[i] = eventAt(int64(i), start)
+	}
+	for _, key := range []string{"array[id]", "array[id::numeric, null]", "row(id, k)", "row(id::float8, array[k])"} {
+		v := newBoundedView(t, "with x as materialized (select id, "+key+" as key from r) select a.id from x a join x b using (key)", limit.GiB)
+		v.step(start, rows[1:], 1, tableR)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		v.step(start, rows[:1], 1, tableR)
+		runtime.ReadMemStats(&after)
+		if bytes := after.TotalAlloc - before.TotalAlloc; bytes > 300<<10 || v.rows != int64(len(rows)) {
+			t.Errorf("%s: %d rows, of which the last has allocated %d bytes", key, v.rows, bytes)
 		}
 	}
 }

@@ -96,6 +96,21 @@ func partsOf(n *plan.Join) joinParts {
 	return p
 }
 
+// addContainerKeys adds keys for the equalities of arrays and of records, which partsOf has made conditions. They stay conditions too, so a
+// key only has to be the same for equal values.
+func (p *joinParts) addContainerKeys(n *plan.Join) {
+	for i, l := range n.LeftKeys {
+		r := n.RightKeys[i]
+		kind := row.KindOf(l.Type().OID)
+		// The encoding of a record depends on the exact types of its fields: see keyInput.
+		isEncodedAlike := l.Type() == r.Type() || l.Type().OID == r.Type().OID && !l.Type().HoldsRecords()
+		if (kind == row.KindList || kind == row.KindRecord) && isEncodedAlike {
+			p.left, p.right = append(p.left, l), append(p.right, r)
+			p.needsNormalizing = append(p.needsNormalizing, true)
+		}
+	}
+}
+
 func (c *compiler) join(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	if n.Lateral {
 		return c.lateral(n, need)
@@ -117,6 +132,10 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 
 func (c *compiler) hashJoin(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	p := partsOf(n)
+	// An older view keeps its plan, so that its checkpoint still loads.
+	if c.derived.watermarkSemantics {
+		p.addContainerKeys(n)
+	}
 	width := len(n.Left.Columns())
 	kept := need
 	if p.cond != nil {

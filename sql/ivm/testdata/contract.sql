@@ -16,6 +16,7 @@ select k, string_agg(c, ',' order by id), percentile_disc(0.5) within group (ord
 select l.id, r.id from l join r using (k)
 select l.id, r.id from l full join r on l.k = r.k and 12 / (l.v - r.v) > 2
 select l.id, s.id from l left join s using (v)
+select l.id, r.id from l full join r on array[l.v, null] = array[r.v, null]
 select id from l where not exists (select from r where r.k = l.k)
 select id, (select r.id from r where r.v = l.v) from l
 select a.k, b.k from (select k, count(*) n from l group by k) a join (select k, count(*) n from r group by k) b using (n)
