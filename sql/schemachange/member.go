@@ -278,10 +278,10 @@ func wantedTopic(p *catalog.Publication, name string, records *Records) log.Topi
 	case p.Is("compact"):
 		t.Config = map[string]string{cleanupPolicy: "compact"}
 	case records == nil || !records.datesRecords():
-	case records.Source.Retention == 0:
+	case records.Lifetime == 0:
 		t.Config = map[string]string{retentionMS: "-1"}
-	case records.Source.Retention > defaultRetention:
-		t.Config = map[string]string{retentionMS: strconv.FormatInt(records.Source.Retention.Milliseconds(), 10)}
+	case records.Lifetime > defaultRetention:
+		t.Config = map[string]string{retentionMS: strconv.FormatInt(records.Lifetime.Milliseconds(), 10)}
 	}
 	return t
 }

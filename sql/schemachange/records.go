@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -41,6 +42,28 @@ type Records struct {
 	// does not; -1: none.
 	InputKey  *ingest.Metadata
 	InputTime int
+
+	// Lifetime is how long after its event time Source may still have a row. It is 0 if there is no bound.
+	Lifetime time.Duration
+}
+
+// lifetimeOf returns Records.Lifetime for a relation. An append-only view counts its retention from when it has added a row, which it may
+// do for as long as its streams have the event.
+func lifetimeOf(snap *catalog.Snapshot, rel *catalog.Relation) time.Duration {
+	if !rel.AppendOnly || rel.Retention == 0 {
+		return rel.Retention
+	}
+	var longest time.Duration
+	for _, in := range snap.WithSources(rel) {
+		if in.Kind != catalog.Stream {
+			continue
+		}
+		if in.Retention == 0 {
+			return 0
+		}
+		longest = max(longest, in.Retention)
+	}
+	return max(0, longest+rel.Retention) // A sum that overflows is negative.
 }
 
 // HasKey reports whether the records have keys.
@@ -61,6 +84,7 @@ func PlanRecords(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Memb
 	if r.Relation, _ = snap.ByID(m.Published()); r.Source == nil || r.Relation == nil {
 		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "a relation of publication %q was dropped", p.Name)
 	}
+	r.Lifetime = lifetimeOf(snap, r.Source)
 	if p.Exports() && (m.View != 0 || p.Selections[m.Relation] != nil) {
 		return nil, errs.SQL(codes.FeatureNotSupported, "an export to Iceberg cannot have plain views, row filters or column lists").WithHint("Export a materialized view.")
 	}
