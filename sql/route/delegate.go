@@ -170,7 +170,7 @@ func (d *delegation) requestMirrors(ctx context.Context) error {
 // if it has none.
 func (d *delegation) prepare(ctx context.Context, src *source, args []row.Value) (_ *exec.Prepared, err error) {
 	if src.version == nil {
-		if src.version, err = d.frame.acquire(ctx, d.route.readsViews, d.route.relations...); err != nil {
+		if src.version, err = d.frame.acquireAtMoment(ctx, d.route); err != nil {
 			return nil, err
 		}
 	}

@@ -36,13 +36,15 @@ type Frame struct {
 	// Finite bounds the query's recursions and generated series, as for a materialized view, whose query nobody would cancel
 	// (exec.Options.Finite).
 	Finite bool
+	// Writes says that the statement changes something. It must then see every commit, even if it has to wait for a view.
+	Writes bool
 	// outerVersion, if not nil, is the snapshot that the query must read. It comes from the calling statement if the query runs inside a
 	// function, or from Reader.Fix.
 	outerVersion Version
 	// enclosing is the row source of the enclosing statement, as when this frame runs one of its data-modifying WITH queries, or nil. It is
 	// shared because all parts of a statement must read the same snapshot (section 7.8.4 of PostgreSQL's manual).
 	enclosing *source
-	// moment is the snapshot of the tables that the queries of a stable function share with its caller, or nil.
+	// moment is the snapshot that the queries of a stable function share with its caller, or nil.
 	moment *Moment
 	// cteRows has the RETURNING rows of the statement's data-modifying WITH queries that have already run.
 	cteRows exec.Given
@@ -238,6 +240,9 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 // It returns nil if the statement can read the newest rows of tables instead. With miracledb.read = latest, it then first waits until the
 // tables have everything that was durable when the statement began.
 func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
+	if s.Writes && r.readsViews {
+		s.AdvanceReadPosition(s.o.Log.End())
+	}
 	h, err := s.acquireAfterExchange(ctx, r)
 	if h != nil && r.readsViews {
 		if err := s.awaitViewsIn(ctx, h, r.relations); err != nil {
@@ -290,7 +295,7 @@ func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error)
 		}
 		return nil, nil
 	}
-	return s.acquire(ctx, r.readsViews, r.relations...)
+	return s.acquireAtMoment(ctx, r)
 }
 
 // Get reads one row by its primary key, as the transaction sees it.

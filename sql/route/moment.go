@@ -7,9 +7,10 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Moment is a snapshot of the tables, with the transaction's own changes, as a statement found them when it began. All queries of a stable
+// Moment is a snapshot of all stores, with the transaction's own changes, as a statement found them when it began. All queries of a stable
 // function read it, so that they see the same state as the calling statement.
 type Moment struct {
+	// src.heapSnapshot belongs to src.version, unless that is nil.
 	src source
 	// sharers counts the calls of Share that no Close has followed.
 	sharers int
@@ -17,19 +18,36 @@ type Moment struct {
 
 // FixMoment returns a Moment with the present state. The caller must close it.
 func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
-	if err := s.o.Sequencer.AwaitAcknowledged(ctx); err != nil {
+	m = &Moment{}
+	if err := s.fixStores(ctx, &m.src); err != nil {
 		return nil, err
+	}
+	if s.session.Modes().AsOf == "" {
+		m.src.own = s.session.Begin().Freeze()
+	}
+	return m, nil
+}
+
+// fixStores gives src a snapshot of the committed state. It waits for no view, because it is not known yet which views will be read.
+func (s *Reader) fixStores(ctx context.Context, src *source) (err error) {
+	hasOtherVersion := s.fixedVersion != nil || s.session.Modes().AsOf != "" || s.needsSnapshot()
+	// No version exists while the server recovers, but the tables can be read already.
+	if !hasOtherVersion && !s.o.Versions.Empty() {
+		if src.version, err = s.awaitVersion(ctx, s.minReadPosition(false)); err == nil {
+			src.heapSnapshot = src.version.Value.Tables
+		}
+		return err
+	}
+	if err := s.o.Sequencer.AwaitAcknowledged(ctx); err != nil {
+		return err
 	}
 	if s.session.Modes().Latest {
 		if err := s.awaitTables(ctx, s.o.Log.End()); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	m = &Moment{}
-	if m.src.heapSnapshot, err = s.o.Tables.Snapshot(); err == nil && s.session.Modes().AsOf == "" {
-		m.src.own = s.session.Begin().Freeze()
-	}
-	return m, err
+	src.heapSnapshot, err = s.o.Tables.Snapshot()
+	return err
 }
 
 // Open reports whether the moment can be read. m may be nil.
@@ -51,6 +69,9 @@ func (m *Moment) Close() {
 	case m.sharers > 0:
 		m.sharers--
 	default:
+		if m.src.version != nil {
+			m.src.heapSnapshot = nil
+		}
 		_ = m.src.close()
 	}
 }
@@ -69,4 +90,15 @@ func (s *Frame) sharedSource(r *Route) *source {
 		return nil
 	}
 	return &s.moment.src
+}
+
+// acquireAtMoment returns the version of the frame's Moment, if the query shares it. Otherwise it acquires a recent version that has the
+// query's views.
+func (s *Frame) acquireAtMoment(ctx context.Context, r *Route) (Version, error) {
+	shared := s.sharedSource(r)
+	if s.enclosing != nil || shared == nil || shared.version == nil || s.checkPinned(shared.version.Value, r.relations) != nil {
+		return s.acquire(ctx, r.readsViews, r.relations...)
+	}
+	s.AdvanceReadPosition(shared.version.Value.At)
+	return shared.version.Retain(), nil
 }

@@ -203,6 +203,11 @@ func withState(err error) string {
 // only causes a warning.
 func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
+		// Only a statement that acquired the snapshot before the replacement committed gets here, so a retry succeeds.
+		if errors.Is(v.View(rel.ID).Broken, version.ErrSuperseded) {
+			return errs.SQL(codes.SerializationFailure, "materialized view %q, or a view that it reads, was replaced before it reached position %v", rel.Name, v.At).
+				WithHint("Retry the transaction.")
+		}
 		if v.View(rel.ID).Readable { // The view has stopped but may be read. warnOfStopped warns the client.
 			continue
 		}

@@ -63,6 +63,8 @@ func (l *advisoryLocks) take(ctx context.Context, s *Session, h advisoryHold, ti
 		}
 	}
 	l.held[h]++
+	// The session must see what the lock's previous holder has committed, also in a query that reads a materialized view.
+	s.reader.AdvanceReadPosition(s.db.o.Log.End())
 	// notifyState has an entry for each open savepoint of the transaction, so its length serves as their count.
 	if l == &s.txAdvisory && len(s.notifyState.savepoints) > 0 {
 		l.inSavepoints = append(l.inSavepoints, savepointHold{h, len(s.notifyState.savepoints)})

@@ -38,6 +38,7 @@ func (s *Session) newFrame() *frame {
 // run executes a statement. If the statement has a data-modifying WITH, it then checks the constraints and fires the AFTER triggers for all of
 // the statement's writes together.
 func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
+	s.reads.Writes = !p.plan.ReadOnly() || p.modifiesInWith
 	r, err := s.executeTopLevel(ctx, p, args)
 	if err == nil && s.hasModifyingCTE {
 		if err = s.endWrites(ctx, s.writeTx().StatementSince(s.changesBefore)); err != nil {

@@ -16,6 +16,10 @@ import (
 // own. This file finds the right snapshots for a view. It also keeps the version's mirrors: copies by column, for analytical queries, of
 // views that are stored by row.
 
+// ErrSuperseded is the error with which a step is canceled when its view is being dropped or replaced. It is State.Broken from that step until
+// the definition takes effect.
+var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
+
 // State is what is known of a materialized view at a Position, apart from its rows.
 type State struct {
 	// Changed is the Position of the view's last change. It lets callers cache what they derive from the rows. It is zero if the view has

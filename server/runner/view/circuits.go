@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // This file runs a view's circuit during a step. stepCircuit passes the step's changes to a running circuit. compute fills an empty
@@ -193,7 +193,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 		err = pending.EmitPieces(func(piece delta.Delta, last bool) error { return k.emit(ctx, piece, last, t, b) })
 	}
 	// ErrSuperseded means that the view is being dropped or replaced. It stops only this view, whereas any other error here stops all views.
-	if errors.Is(err, watchdog.ErrSuperseded) {
+	if errors.Is(err, version.ErrSuperseded) {
 		return k.fail(ctx, err)
 	}
 	return err

@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -159,8 +158,8 @@ func (k *Task) flushFaults(t *Step, b *viewstore.Batch) (again bool, err error) 
 	b.ChangesFaults = true
 	wasComputed := v.faults.replacesStored
 	unknown, err := v.writeFaults(b)
-	if errors.Is(err, watchdog.ErrSuperseded) {
-		k.stopView(watchdog.ErrSuperseded)
+	if errors.Is(err, version.ErrSuperseded) {
+		k.stopView(version.ErrSuperseded)
 		return false, nil
 	}
 	// If unknown is set, the circuit has retracted a fault that was never stored. An earlier release then computed a result from a row on

@@ -8,7 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/lsm"
 	"github.com/miracledb/miracledb/processors"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // This file confines a failure to the view in which it happens. A panic or an exceeded limit stops that view, and the other views go on.
@@ -84,7 +84,7 @@ func (k *Task) stopView(err error) {
 	}
 	k.retryLater(err)
 	k.status.stale.Store(true)
-	if k.o.Broken != nil && err != watchdog.ErrSuperseded {
+	if k.o.Broken != nil && err != version.ErrSuperseded {
 		k.o.Broken(v.rel, v.dependsOnPast(k.catalog), err)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/processors/schedule"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/heap"
@@ -92,7 +91,7 @@ func (k *Task) reportResult(t *Step) error {
 	}
 	// The view has stopped only because a definition later in the log replaces or drops it. New readers of the view wait for a later snapshot
 	// instead of reading this one, so that no subscriber fails.
-	if errors.Is(o.Broken, watchdog.ErrSuperseded) {
+	if errors.Is(o.Broken, version.ErrSuperseded) {
 		t.Version.Withdraw(k.v.rel.ID)
 	}
 	return k.addToVersion(t)

@@ -3,8 +3,8 @@ package view
 import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // An administrator can start the server with --without-views (Options.WithoutViews), in order to drop or replace a view without running
@@ -37,7 +37,7 @@ func (k *Task) checkMayRun(rel *catalog.Relation) error {
 	case k.o.WithoutViews:
 		return ErrWithoutViews
 	case k.o.repaired && k.from.Less(k.o.ReplayEnd) && k.o.Watch.IsSuperseded(rel):
-		return watchdog.ErrSuperseded
+		return version.ErrSuperseded
 	}
 	return nil
 }

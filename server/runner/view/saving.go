@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/state"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // This file connects a view to package checkpoint. Restore loads the circuit's state at the server's start, and Save adds it to a new
@@ -67,7 +67,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		return k.o.Stopping.Err()
 	// A resource such as disk space is short, and the view is being dropped, perhaps to free that space.
 	case vfs.Scarce(err) && k.o.Watch.MayGiveUp(v.rel):
-		k.stopView(watchdog.ErrSuperseded)
+		k.stopView(version.ErrSuperseded)
 	// A resource is short, but the file is intact and may have the only copy of the state, so the error is returned.
 	case vfs.Scarce(err):
 		return err

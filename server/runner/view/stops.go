@@ -8,8 +8,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // This file makes a replay stop a view where it stopped in the original run. When a stopped view is replaced, the new query processes the
@@ -84,6 +84,6 @@ func (k *Task) repeatStop(t *Step) {
 	}
 	isPassed := func(s recordedStop) bool { return s.after.Less(t.To) && v.rel.Version < s.belowVersion }
 	if slices.ContainsFunc(k.o.stops[v.rel.ID], isPassed) {
-		k.stopView(watchdog.ErrSuperseded)
+		k.stopView(version.ErrSuperseded)
 	}
 }

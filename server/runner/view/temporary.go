@@ -4,8 +4,8 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/internal/vfs"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/sql/exec"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // This file decides when a view's step spills to temporary files, how large they may grow, and what happens on a full disk.
@@ -28,7 +28,7 @@ func (v *view) retryUntilDropped(write func() error) error {
 	return v.o.RetryOnShortage(func() error {
 		err := write()
 		if vfs.Scarce(err) && v.o.Watch.IsDropped(v.rel) {
-			return watchdog.ErrSuperseded
+			return version.ErrSuperseded
 		}
 		return err
 	})

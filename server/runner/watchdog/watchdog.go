@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 const (
@@ -23,9 +24,6 @@ const (
 
 // ErrBlocking is the error with which a view is stopped when its step holds up the writes of tables and streams.
 var ErrBlocking = errs.SQL(codes.ConfigurationLimitExceeded, "one change took more than %v to compute, and writes were waiting for it", StallTimeout)
-
-// ErrSuperseded is the error with which a step is canceled when its view is being dropped or replaced.
-var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
 
 // Watchdog cancels a slow step of a view that a later append drops or replaces (definitions.go). It reads the catalog's topic itself,
 // because the applier may not have reached that append, as in a replay. A DROP that rolls back cancels nothing.
@@ -100,7 +98,7 @@ func (s *Step) check() {
 		return
 	}
 	if patience, _ := s.w.findPatienceLocked(s.rel); time.Since(s.began) >= patience {
-		s.cancel(ErrSuperseded)
+		s.cancel(version.ErrSuperseded)
 		return
 	}
 	s.w.mu.slow[s] = struct{}{}
