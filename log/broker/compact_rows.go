@@ -233,7 +233,8 @@ func (w *rowCompaction) dropFilter(b record.Batch, expired bool) (func(record.Re
 			}
 		}
 	}
-	// The table must allow the removal too. Forgets needs the real Position, which the method position has not looked up if ignoresPosition is set.
+	// The table may still need a tombstone, depending on the Position at which it was written. If ignoresPosition is set, the variable written
+	// is only a placeholder, so the batch's Position is looked up here.
 	if dropsTombstones {
 		if w.ignoresPosition {
 			if written, err = w.broker.PositionOf(w.compaction.partition, b.LastOffset()); err != nil {

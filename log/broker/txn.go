@@ -37,7 +37,7 @@ func (b *Broker) InitTxn(ctx context.Context, id string, timeout time.Duration, 
 		return log.NoProducer, err
 	}
 	if most := b.Properties().TxnTimeoutLimit(); timeout <= 0 || timeout > most {
-		return log.NoProducer, errs.New(errs.Invalid, "%w: the transaction timeout %v exceeds the maximum of %v (%s)", log.ErrTxnTimeout, timeout, most, log.ConfigTxnTimeout)
+		return log.NoProducer, errs.New(errs.Invalid, "%w: the transaction timeout %v must be positive, and at most %v (%s)", log.ErrTxnTimeout, timeout, most, log.ConfigTxnTimeout)
 	}
 	return b.initTxn(ctx, id, timeout, current)
 }

@@ -438,7 +438,8 @@ func (r *Running) reportFaults(of *Runs, faults []RowFault, weight int64) error 
 // recomputed in this step. oldCarry is the carry after the round's old rows, and blockBytes estimates the size of a block.
 func (r *Running) endRound(s *recomputation, oldCarry []byte, blocks []Block, blockBytes int) bool {
 	for i, position := range s.starts {
-		// A short last block is merged with the previous block. Otherwise a group that grows at its end would get a saved carry for each row.
+		// The function's state (the carry) is not saved at the start of a short last block. Otherwise each row that is added at the end of a
+		// group would begin a new block, and save a carry of its own.
 		isShort := i > 0 && i == len(s.starts)-1 && blocks[i].End-blocks[i-1].End < blockRows
 		if position != nil && !isShort {
 			savedCarry := binary.BigEndian.AppendUint32(slices.Concat(position, []byte{0}, s.newCarry), uint32(len(position)))

@@ -327,7 +327,8 @@ func (s *Schedule[T]) Next(quick, slow bool) (Step[T], bool) {
 //
 //   - A tick at which a query may read the view (Options.StopAfter).
 //   - A tick that must not be merged with later ticks (see EndGroup).
-//   - A tick at which steps preferably end, such as the end of a SQL commit, unless a view that the task reads has not ended a step there.
+//   - A tick at which steps preferably end, such as the end of a SQL commit, provided that all views which the task reads have ended a
+//     step there.
 func (s *Schedule[T]) findEnd(t *Task[T]) Tick {
 	end := s.options.StopAfter(t.Value, t.at)
 	// The step ends at the first boundary after t.at that it may not pass. Lowering end also ends the loop.

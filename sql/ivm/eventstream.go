@@ -3,8 +3,6 @@ package ivm
 import (
 	"time"
 
-	"github.com/apache/arrow/go/v17/arrow"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
@@ -16,12 +14,13 @@ import (
 // are involved: event times come from the rows, and the log's time (now, activeAt) is the commit time of appends. No wall clock is read, so a
 // replay gives the same watermarks.
 //
-// A partition is silent once it has had no rows for the partition timeout, and then stops holding the watermark back. The whole stream is idle
-// once it has had no rows for its idle_timeout, if that option is set, and its event time then advances with the log's time.
+// There are two timeouts. A partition is silent once it has had no rows for the partition timeout, and then stops holding the watermark back.
+// The whole stream is idle once it has had no rows for the stream timeout, and its event time then advances with the log's time. The option
+// idle_timeout sets both. Without it, the partition timeout has a default, and the stream never becomes idle.
 //
 // A view's watermarkTracker (watermark.go) and the StreamTracker (streams.go) drive each eventStream: observeAppend reads the rows of an append,
 // commit applies the append, and advance lets time pass. advance stores the results of silentTimeAt and reachedAt, which only predict. A backfill
-// calls observeStored for the stored rows instead, and ends with initProgress.
+// finds the first event time in another way (streamstart.go).
 
 const (
 	// defaultMaxFuture is how far an event's time may be ahead of its commit and still move the watermark. Without a bound one wrong
@@ -30,7 +29,7 @@ const (
 	// defaultPartitionTimeout is how long a silent partition holds the watermark back. It covers the batches that one producer sends to several
 	// partitions at once, and delays a window little.
 	defaultPartitionTimeout = 3 * time.Second
-	// samplesPerTimeout is how many samples of a stream's progress (streamState.samples) are kept for each idle timeout. Because the samples
+	// samplesPerTimeout is how many samples of a stream's progress (streamState.samples) are kept for each partition timeout. Because the samples
 	// are coarse, a silent partition may hold the watermark back for up to 1/samplesPerTimeout of the timeout longer.
 	samplesPerTimeout = 16
 )
@@ -69,7 +68,7 @@ func rulesOf(r *catalog.Relation) streamRules {
 func (r streamRules) isLegacy() bool { return r.semantics == 0 }
 
 // timeProgress is the progress of a partition or a stream. newest is the greatest event time that it has had, and activeAt is the log's
-// time at which it was last active, from which its idle timeout counts.
+// time at which it was last active, from which its timeout counts.
 type timeProgress struct{ newest, activeAt int64 }
 
 var noProgress = timeProgress{op.Before, op.Before}
@@ -80,7 +79,7 @@ type streamState struct {
 	partitions []timeProgress
 	// silentTime is the event time that silent partitions count as having reached.
 	silentTime int64
-	// samples are recent values of overall, oldest first. A sample raises silentTime once it is older than the idle timeout.
+	// samples are recent values of overall, oldest first. A sample raises silentTime once it is older than the partition timeout.
 	samples []timeProgress
 	// openTxns are the open Kafka transactions. Each keeps the event time of its partition from advancing.
 	openTxns []openTxn
@@ -89,7 +88,7 @@ type streamState struct {
 var noState = streamState{overall: noProgress, silentTime: op.Before}
 
 // eventStream tracks the event time that one input of a view has reached, which is the minimum of its partitions' newest event times. A
-// silent partition counts as being where the whole stream was one idle timeout ago. So the first batch of a backlog does not make the other
+// silent partition counts as being where the whole stream was one partition timeout ago. So the first batch of a backlog does not make the other
 // partitions late, however long they have been silent. An open transaction or an outage of the server does not count as silence (holds.go).
 //
 // The event time rises only between appends, so it does not depend on how the appends are divided into ticks.
@@ -106,28 +105,11 @@ type eventStream struct {
 	announced int64
 	// isSharded says that the stream is sharded. The field reached then moves only when the log announces an event time for all shards (Announcement).
 	isSharded bool
-	// readsLate says that the view's query reads this input through late_rows().
-	readsLate bool
 	// owner tracks the watermarks of the view that reads this input.
 	owner *watermarkTracker
-	// sources are the streams from which this input's watermark is computed, directly or through views. The list is empty unless the view
-	// follows several relations: see silent.go.
-	sources []*eventStream
-	// recent has the stream's overall progress before the last step, and after each append of that step. An input that has never
-	// had a record infers its event time from these values (silent.go).
-	recent []timeProgress
-	// lag is how far this stream's watermark must be past a window before the window closes. It is positive if a join may pair the stream's
-	// rows with earlier rows of another stream.
-	lag int64
-	// isAwaited says that the view's windows close only when this stream's watermark has passed them. usesOwnWatermark says that a row is
-	// late if it is behind this stream's watermark, and not if it is behind the view's combined watermark.
-	isAwaited, usesOwnWatermark bool
-	watermark                   op.Watermark
-	// floor is a lower bound for the watermark (StreamProgress.Floor). A new view that reads late_rows() starts with it, so that it lists
-	// the rows that older views drop as late.
-	floor int64
-	// pinned, unless it is nil, is a fixed watermark that replaces the computed one: see Program.PinWatermarks.
-	pinned *int64
+	watermarkUse
+	inferenceSources
+	backfillTimes
 	// earliestFailure is the earliest time of an event on which the view's query has failed, or op.Never. The watermark does not pass it,
 	// so that a corrected query can still count the event.
 	earliestFailure int64
@@ -144,14 +126,27 @@ type eventStream struct {
 
 	// pendingTimes is the newest time in each partition of the append that is being read.
 	pendingTimes []partitionTime
-	// futureTimes are event times that were too far in the future during a backfill, but may be plausible when the view's definition commits.
-	futureTimes []int64
-	// earliest is used during a backfill in time order (timedfill.go), which divides the stored rows into blocks. earliest[i] is the least
-	// event time in block i and all later blocks.
-	earliest []int64
 	// rows is the tick's delta. The rows before index rowsObserved have been read, and those before index rowsFed have been passed to the graph.
 	rows                  delta.Delta
 	rowsObserved, rowsFed int
+}
+
+// watermarkUse has the watermark of an input, and says how the view's operators use it.
+type watermarkUse struct {
+	// readsLate says that the view's query reads this input through late_rows().
+	readsLate bool
+	// lag is how far this stream's watermark must be past a window before the window closes. It is positive if a join may pair the stream's
+	// rows with earlier rows of another stream.
+	lag int64
+	// isAwaited says that the view's windows close only when this stream's watermark has passed them. usesOwnWatermark says that a row is
+	// late if it is behind this stream's watermark, and not if it is behind the view's combined watermark.
+	isAwaited, usesOwnWatermark bool
+	watermark                   op.Watermark
+	// floor is a lower bound for the watermark (StreamProgress.Floor). A new view that reads late_rows() starts with it, so that it lists
+	// the rows that older views drop as late.
+	floor int64
+	// pinned, unless it is nil, is a fixed watermark that replaces the computed one: see Program.PinWatermarks.
+	pinned *int64
 }
 
 type partitionTime struct {
@@ -177,8 +172,7 @@ func newEventStream(rel *catalog.Relation, column int) *eventStream {
 		earliestFailure:   op.Never,
 		consumed:          rowsRead{last: op.Before},
 		recordedWatermark: op.Before,
-		floor:             op.Before,
-		watermark:         op.Watermark{Old: op.Before, New: op.Before},
+		watermarkUse:      watermarkUse{floor: op.Before, watermark: op.Watermark{Old: op.Before, New: op.Before}},
 		streamState:       noState,
 		reached:           op.Before,
 		announced:         op.Before,
@@ -197,7 +191,7 @@ func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling boo
 			s.advance(now)
 		}
 		if rules.partitionTimeout < s.rules.partitionTimeout && !rules.isLegacy() {
-			// The times of the samples were rounded up to a fraction of the old, longer idle timeout, so they may be hours in the future.
+			// The times of the samples were rounded up to a fraction of the old, longer partition timeout, so they may be hours in the future.
 			for i := range s.samples {
 				s.samples[i].activeAt = min(s.samples[i].activeAt, now)
 			}
@@ -211,20 +205,20 @@ func (s *eventStream) updateRules(snap *catalog.Snapshot, now int64, filling boo
 }
 
 // silentTimeAt returns the event time that silent partitions count as having reached at the log's time now. It also returns how many of the
-// samples in s.samples are older than the idle timeout by then.
-func (s *eventStream) silentTimeAt(now int64) (settled int64, samples int) {
-	settled = s.silentTime
+// samples in s.samples are older than the partition timeout by then.
+func (s *eventStream) silentTimeAt(now int64) (silentTime int64, samples int) {
+	silentTime = s.silentTime
 	for ; samples < len(s.samples) && s.samples[samples].activeAt+s.rules.partitionTimeout <= now; samples++ {
-		settled = max(settled, s.samples[samples].newest)
+		silentTime = max(silentTime, s.samples[samples].newest)
 	}
-	return settled, samples
+	return silentTime, samples
 }
 
 func (s *eventStream) isSilent(p timeProgress, now int64) bool {
 	return p.activeAt+s.rules.partitionTimeout <= now
 }
 
-// isIdle reports whether the whole stream has been silent for its idle_timeout, so that its event time advances with the log's time.
+// isIdle reports whether the whole stream has been silent for the stream timeout, so that its event time advances with the log's time.
 func (s *eventStream) isIdle(now int64) bool {
 	return s.rules.streamTimeout > 0 && s.overall.activeAt+s.rules.streamTimeout <= now
 }
@@ -250,15 +244,15 @@ func (s *eventStream) minPartitionTime(now int64) int64 {
 	if s.isSharded {
 		return s.reached
 	}
-	settled, _ := s.silentTimeAt(now)
+	silentTime, _ := s.silentTimeAt(now)
 	least := s.minOpenTxnTime(now)
 	// A partition that has never had a row may be missing from s.partitions, and counts as silent.
 	if int64(len(s.partitions)) < max(s.rules.partitions, 1) {
-		least = min(least, settled)
+		least = min(least, silentTime)
 	}
 	for _, p := range s.partitions {
 		if s.isSilent(p, now) {
-			p.newest = max(p.newest, settled)
+			p.newest = max(p.newest, silentTime)
 		}
 		least = min(least, p.newest)
 	}
@@ -278,9 +272,9 @@ func (s *eventStream) reachedAt(now int64) int64 {
 
 // advance lets the log's time pass until now, without new rows.
 func (s *eventStream) advance(now int64) {
-	settled, samples := s.silentTimeAt(now)
+	silentTime, samples := s.silentTimeAt(now)
 	s.reached = s.reachedAt(now)
-	s.silentTime = settled
+	s.silentTime = silentTime
 	s.samples = s.samples[samples:]
 }
 
@@ -362,65 +356,4 @@ func (s *eventStream) commit(now int64) {
 	s.endTxns()
 	s.advance(now)
 	s.lateness.noteProgress(s.reached, s.overall.newest, now)
-}
-
-// maxFutureTimes bounds the length of eventStream.futureTimes.
-const maxFutureTimes = 1 << 16
-
-// observeStored reads the event times of rows that a backfill supplies. None of those rows counts as late. It keeps the newest time that
-// max_future allows in s.silentTime, where initProgress finds it.
-func (s *eventStream) observeStored(times arrow.Array, now int64) {
-	if s.isView {
-		return
-	}
-	plausible := now + s.rules.maxFuture
-	for i := range times.Len() {
-		t := op.TimeAt(times, i)
-		if t <= plausible {
-			s.silentTime = max(s.silentTime, t)
-			// A time that is at most an hour too far ahead is kept, because it may be plausible by the time that the backfill ends.
-		} else if t <= plausible+time.Hour.Microseconds() && len(s.futureTimes) < maxFutureTimes {
-			s.futureTimes = append(s.futureTimes, t)
-		}
-	}
-}
-
-// reachedAfterBackfill predicts the event time that the stream will have reached when its backfill ends with initProgress. It works on a
-// copy, and does not change s.
-func (s *eventStream) reachedAfterBackfill(streams Streams, now int64) int64 {
-	begun := *s
-	begun.isSharded, begun.recent = false, nil
-	begun.initProgress(streams, now)
-	return begun.minPartitionTime(now)
-}
-
-// initProgress ends a backfill, after observeStored has read all rows. It copies the progress of the stream's partitions from streams, which the
-// StreamTracker has recorded. If that record is marked incomplete, a stored event may be newer than it says. Silent partitions then count as
-// having reached that event's time, at the latest after the partition timeout. The event time that older views have reached is not copied, so a
-// new view waits for a partition whose rows are already late in those views.
-func (s *eventStream) initProgress(streams Streams, now int64) {
-	stored := s.silentTime
-	for _, t := range s.futureTimes {
-		if t <= now+s.rules.maxFuture {
-			stored = max(stored, t)
-		}
-	}
-	known, incomplete := streams.decode(s.id)
-	if incomplete && stored > known.overall.newest {
-		known.overall.newest = stored
-		// In a tracked stream with several partitions, a sample delays the stored time by one idle timeout. Otherwise it applies at once.
-		if _, isTracked := streams.find(s.id); isTracked && s.rules.partitions > 1 {
-			known.samples = append(known.samples, timeProgress{stored, now})
-		} else {
-			known.silentTime = stored
-		}
-	}
-	if s.readsLate && !s.isSharded && s.pinned == nil {
-		s.floor = streams.floorOf(s.id)
-	}
-	known.overall.activeAt = now
-	s.streamState = known
-	s.futureTimes = nil
-	s.reached = max(s.reached, s.announced)
-	s.recent = append(s.recent[:0], s.overall)
 }

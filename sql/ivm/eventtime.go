@@ -168,13 +168,13 @@ func (t *eventTimes) closedBy(columns []int) eventTimes {
 // of e. e is an expression over the columns of n.
 func (t *eventTimes) releasedAt(n plan.Node, e expr.Expr, lag int64) eventTimes {
 	awaited, _ := t.find(n, e)
-	// bucket is e as a function of its base time, without a constant shift such as the one that turns window_start into window_end.
+	// bucket is the awaited value without its constant offset. If that value is time_bucket(ts) + interval '1 hour', bucket is time_bucket(ts).
 	bucket, _ := withoutShift(awaited.lowerBound)
 	out := eventTimes{columns: map[int]eventTime{}, bases: slices.Clone(t.bases)}
 	own := &out.bases[awaited.base]
 	own.frontier = own.frontier.withLag(lag)
-	// A column keeps a watermark in two cases. It may be computed from bucket alone. Or, if bucket is the base time itself, it may come from
-	// a time that is at most gap earlier, and its watermark is then that much further behind. The other columns are no longer event times.
+	// A column keeps its watermark if it is computed from bucket alone. If bucket is a plain time column, a column that is known to be at most
+	// gap earlier keeps a watermark too, which is that much further behind. The other columns cease to be event times.
 	for column, time := range t.columns {
 		gap, near := t.bases[time.base].gaps[awaited.base]
 		switch {

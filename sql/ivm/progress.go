@@ -77,7 +77,7 @@ func (x *latePoint) watermarksFor(streams []*eventStream) func(*eventStream) int
 			removed = append(removed, p.watermark)
 		}
 	}
-	// len(all)-len(removed) is the number of inputs that both queries have, so any further stream was added.
+	// The new query keeps len(all)-len(removed) of the old query's inputs. If it has more inputs than that, it has added one.
 	hasNew := len(streams) > len(all)-len(removed)
 	return func(s *eventStream) int64 {
 		switch i := x.find(s); {

@@ -56,9 +56,12 @@ type deriver struct {
 	cache    map[plan.Node]*properties
 	lowered  map[plan.Node]plan.Node
 	warnings []string
-	// watermarkSemantics says that the view was defined under catalog.WatermarkSemantics or later. A row that fails after waiting for the
-	// watermark then affects no other row, and an as-of join waits at most for its tolerance. Grouping sets, DISTINCT, ORDER BY and the rows of
-	// sessions can then wait for the watermark too.
+	// watermarkSemantics says that the view was defined under catalog.WatermarkSemantics or later, which has these effects:
+	//
+	//   - If an expression raises an error on a row that has waited for the watermark, no other row is affected.
+	//   - An as-of join waits at most for its tolerance.
+	//   - Grouping sets, DISTINCT, ORDER BY and the rows of session windows can wait for the watermark.
+	//   - A join uses its equalities of arrays and records as keys.
 	watermarkSemantics bool
 	// hasOrderedOperators says that running window functions, percentiles, comparisons with a subquery and recursions are incremental. It is set
 	// for a view defined under catalog.WatermarkSemantics or later. An older view keeps its plan, because its checkpoint may have rows that have

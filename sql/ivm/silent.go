@@ -16,6 +16,16 @@ import (
 // inferredTimeAt checks whether an input may infer a time, and calls inferEventTime, which takes the greatest result of extrapolate among the
 // sources. applyInferredTimes stores the result in eventStream.reached, the event time from which the input's watermark is computed.
 
+// inferenceSources has what an eventStream needs to infer its event time from other streams, and to let others infer theirs.
+type inferenceSources struct {
+	// sources are the streams from which this input's watermark is computed, directly or through views. The list is empty unless the view
+	// follows several relations.
+	sources []*eventStream
+	// recent has the stream's overall progress before the last step, and after each append of that step. An input that has never
+	// had a record infers its event time from these values.
+	recent []timeProgress
+}
+
 // findSources finds, for each input of the view, the streams from which its watermark is computed, directly or through other views. It is called
 // before each step. running finds the Programs of those views, and is nil while this view is backfilled in the background.
 func (c *watermarkTracker) findSources(running Running) {

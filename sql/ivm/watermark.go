@@ -16,9 +16,15 @@ import (
 // It has an eventStream for each event-time column of the inputs, and computes from them the frontiers, which are the watermarks by which
 // operators close their windows.
 //
-// An eventStream s has three members that are easily confused. s.reached is the event time to which the input has advanced. s.watermarkFor turns
-// such a time into a watermark, by subtracting the stream's delay. s.watermark is what the operators have been given: Old before their latest
-// step, and New after it. A stream has legacy rules if it was defined before catalog.WatermarkSemantics.
+// The watermark of an eventStream s is computed in three steps:
+//
+//  1. s.reached is the event time to which the input has advanced. The rows of a stream raise it, and so do the timeouts of its partitions. An
+//     input view raises it by reporting a watermark (s.announced). An input without any rows infers it from other streams (inferredTimeAt).
+//  2. s.watermarkFor subtracts the stream's delay from that time.
+//  3. stepGraph gives the result to the operators, as s.watermark. Old is the value before their latest step, and New the value after it.
+//
+// Definitions of earlier releases keep their rules. A view from before catalog.StreamSemantics has one combined watermark for all its inputs.
+// A stream from before the later catalog.WatermarkSemantics has legacy rules for its timeouts (isLegacy).
 //
 // For each tick, the method step reads the appends in the log's order. observeAppend counts an append's late rows, and commit advances the
 // streams' event times. stepGraph steps the operators with the rows seen so far and the new watermarks. A watermark moves only between appends,
@@ -44,6 +50,35 @@ type watermarkTracker struct {
 	// filling is set until the backfill ends. Rows count as older than the view meanwhile, so none is late.
 	filling bool
 
+	// waits says when each operator emits its rows.
+	waits []watermarkWait
+	latePointLog
+	exportedWatermarks
+
+	// frontiers has the watermarks that are derived from those of the inputs. Each comes after the elements from which it is computed.
+	frontiers        []*frontierValue
+	valuesByFrontier map[*frontier]*frontierValue
+	// output collects the rows of a tick in which the operators take several steps.
+	output gatheredOutput
+	// dropsLate says that late rows are removed before they reach the operators. It is set in a view with emit = 'on_window_close' that reads
+	// another view and a further input. The log does not order the rows of those inputs relative to each other. In a replay, a late row could
+	// therefore arrive under a different watermark of the other input, and give a different result.
+	dropsLate bool
+	// hasSeveralRelations says that the view follows the watermarks of more than one relation. It is never set in a view from before
+	// catalog.StreamSemantics. If it is set, sources has the streams from which those watermarks are computed, directly or through views.
+	hasSeveralRelations bool
+	sources             []*eventStream
+	// running finds the Programs of the views between those streams and this view.
+	running Running
+
+	// legacyDueChecks and joinLags are only for the views of earlier releases (legacyfinal.go). Each check reports whether an operator
+	// would have work in a tick without rows whose commit time is now.
+	legacyDueChecks []func(now int64) bool
+	joinLags        []joinLag
+}
+
+// latePointLog records where late rows arrived, so that a view which is computed again finds the same rows late.
+type latePointLog struct {
 	// keepsProgress is set if the view records the events on which its query fails (timedCircuit.correctable). recordsLatePoints is set if such a
 	// view has emit = 'on_window_close'. It then also records where late rows arrived and under which watermarks, for a replay (progress.go).
 	keepsProgress, recordsLatePoints bool
@@ -54,30 +89,15 @@ type watermarkTracker struct {
 	// replayEnd is nil except while stored events are replayed (replay.go). It returns a watermark that the stream is certain to have
 	// reached at the end of the replay.
 	replayEnd func(*eventStream) int64
-	waits     []watermarkWait // when each operator emits its rows
+}
 
-	// frontiers has the watermarks that are derived from those of the inputs. Each comes after the elements from which it is computed.
-	frontiers        []*frontierValue
-	valuesByFrontier map[*frontier]*frontierValue
+// exportedWatermarks has what a view tells the views that read it about its watermarks.
+type exportedWatermarks struct {
 	// exported are the view's event-time columns, whose watermarks it passes on to its readers.
 	exported []exportedTime
-	// runs has the watermarks of the exported columns for the rows of the last step: see Runs.
-	runs   []row.Row
-	output gatheredOutput
-	// dropsLate says that late rows are removed before they reach the operators. It is set in a view with emit = 'on_window_close' that reads
-	// another view and a further input. The log does not order the rows of those inputs relative to each other. In a replay, a late row could
-	// therefore arrive under a different watermark of the other input, and give a different result.
-	dropsLate bool
-	// hasSeveralRelations says that the view follows the watermarks of more than one relation. It is never set in a view from before
-	// catalog.StreamSemantics. If it is set, sources has the streams from which those watermarks are computed, directly or through views.
-	hasSeveralRelations bool
-	sources             []*eventStream
-	running             Running
-
-	// legacyDueChecks and joinLags are only for the views of earlier releases (legacyfinal.go). Each check reports whether an operator
-	// would have work in a tick without rows whose commit time is now.
-	legacyDueChecks []func(now int64) bool
-	joinLags        []joinLag
+	// runs divides the view's new rows of the last tick into runs. A run is consecutive rows that were emitted under the same watermarks,
+	// and its element has their count and those watermarks.
+	runs []row.Row
 }
 
 func newWatermarkTracker(zone *time.Location) *watermarkTracker {
@@ -144,7 +164,7 @@ func (c *watermarkTracker) currentWatermark() int64 {
 	return c.minWatermark(func(s *eventStream) int64 { return s.reached })
 }
 
-// isDue reports whether a tick without rows at the log's time now would have an effect. It would if the idle timeout of a partition runs out and
+// isDue reports whether a tick without rows at the log's time now would have an effect. It would if the timeout of a partition runs out and
 // lets a watermark advance, or if an operator would have work, such as closing a window.
 func (c *watermarkTracker) isDue(now int64, running Running) bool {
 	partitionTimesOut := func(s *eventStream) bool { return s.minPartitionTime(now) > s.reached }
@@ -246,9 +266,10 @@ func (c *watermarkTracker) beginTick(m *Moment, inputs map[delta.RelationID]delt
 		c.initialProgress = m.Streams
 	}
 	for _, s := range c.streams {
-		s.recent = append(s.recent[:0], s.overall)
+		s.recent = append(s.recent[:0], s.overall) // The record of the stream's progress during this tick begins with its present progress.
 		s.updateRules(m.Catalog, now, c.filling)
-		// A failed event holds the watermark back only while the view waits for a corrected query.
+		// An event on which the query has failed keeps its window open, so that a corrected query can still count it. That ends when the view
+		// stops waiting for such a query.
 		if !m.AwaitsCorrection {
 			s.earliestFailure = op.Never
 		}
@@ -318,6 +339,7 @@ func (c *watermarkTracker) hasPendingProgress() bool {
 	return slices.ContainsFunc(c.streams, func(s *eventStream) bool { return len(s.pendingTimes) > 0 || s.endsTxn() })
 }
 
+// commit advances the streams to the event times of the append that has just been read, and lets the log's time pass until now.
 func (c *watermarkTracker) commit(now int64) {
 	for _, s := range c.streams {
 		s.commit(now)
@@ -352,7 +374,8 @@ func (c *watermarkTracker) stepGraph(inputs map[delta.RelationID]delta.Delta, st
 	if err != nil || len(c.exported) == 0 {
 		return out, err
 	}
-	// The views that read this one are told how many rows this step has emitted under the old watermarks, including those passed on in pieces.
+	// The views that read this one are told how many rows this step has emitted under the old watermarks. takeEarly counts the rows that a
+	// large step has already passed on before it returned.
 	rows, err := op.CountAppended(out)
 	if err != nil {
 		out.Release()

@@ -36,7 +36,8 @@ type Version struct {
 
 	mu struct {
 		sync.Mutex
-		// arrived has the Missing views that Add has added since. In a version of the past, it caches the results of pastView.
+		// arrived has the views that were behind when the version was created, and that Add has supplied later. In a version of the past, it
+		// caches the results of pastView.
 		arrived map[delta.RelationID]View
 		// mirrors has the copies by column of views that are stored by row.
 		mirrors map[delta.RelationID]mirror

@@ -76,7 +76,7 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 // connect sets the inputs of each task to those that its view has in the catalog snap. The new inputs apply to the given tick and all
 // later ticks.
 func (s *scheduler) connect(tasks []*task, snap *catalog.Snapshot, from schedule.Tick) {
-	s.mu.orderFree = nil
+	s.mu.orderFree = nil // That cache depends on the inputs.
 	done := taskSet{}
 	for _, k := range tasks {
 		if done[k] || s.mu.byID[k.id] != k {
@@ -111,7 +111,7 @@ func (s *scheduler) findReadersOfExpiring(snap *catalog.Snapshot, rel *catalog.R
 
 // inputsOf returns the scheduler's inputs for the view rel. The parameter read has the relations that the view's query reads. The result
 // has the relations whose changes the view processes, and the views whose operator state it inspects. An input of the second kind has
-// Held set, which makes it wait for this view's steps.
+// Held set, so that the input waits after each of its steps until rel has caught up.
 func (s *scheduler) inputsOf(rel *catalog.Relation, snap *catalog.Snapshot, read []*catalog.Relation) (inputs []schedule.Input[*task]) {
 	add := func(id delta.RelationID, held bool) {
 		in := schedule.Input[*task]{Relation: id}

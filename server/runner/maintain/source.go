@@ -2,7 +2,6 @@ package maintain
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,8 +17,6 @@ import (
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
-	"github.com/miracledb/miracledb/views/heap"
-	"github.com/miracledb/miracledb/views/version"
 )
 
 // This file is the event loop that feeds the materialized views. Its input is ticks: a tick has the changes of all relations between two
@@ -27,8 +24,8 @@ import (
 // checkpoints and serves requests from other goroutines. For each tick, applyTick calls two methods:
 //
 //   - advance updates the column store and buffers the changes for the tasks (applyChanges). It then gives the scheduler a frame, which is
-//     the record of the tick's end, and a version, which is the snapshot of the catalog and the stores there (addFrame).
-//   - publishTick lets queries read that version.
+//     the record of the tick's end, and a version, which is the snapshot of the catalog and the stores there (addframe.go).
+//   - publishTick lets queries read that version (publish.go).
 //
 // After a start, the loop replays the log up to ReplayEnd. The stores were flushed at different Positions, so a store may be ahead, which
 // means that it already has the writes of later ticks. The tables' store is ahead until TablesAt, and some other store until
@@ -48,7 +45,7 @@ type source struct {
 	// ended at startup.
 	failed      error
 	isReplaying atomic.Bool
-	// readableTicks counts the ticks since startup at which all relations can be read, and stops counting at 2. addFrame keeps the snapshots
+	// readableTicks counts the ticks since startup at which all relations can be read, and stops counting at 2. pinForFills keeps the snapshots
 	// of these first two ticks open, so that views which have lost their state can be computed from them.
 	readableTicks int
 	// pending collects the changes of the tick that is being applied, for the views' tasks. group has the latest ticks that one step may
@@ -277,32 +274,6 @@ func (c *source) noteDefinitions(t *tick.Tick) {
 	c.listExpiring()
 }
 
-// advanceHeap moves the overall Position of the views' key-value store (the heap) to the end of the tick t, before any view has processed
-// the tick. It also writes a heap.Mark, which records that views may be read as of that Position.
-func (c *source) advanceHeap(t *tick.Tick) error {
-	o, s := c.o, c.o.scheduler
-	if o.WithoutViews || !o.Views.Position().Less(t.To) {
-		return nil
-	}
-	b, err := o.Views.Begin(t.To)
-	if err != nil {
-		return err
-	}
-	s.mu.Lock()
-	b.SetComplete(s.findComplete())
-	s.mu.Unlock()
-	// The Position is normally marked as readable, and a view that cannot be computed there records that exception itself. A single node that
-	// computes the views from the tables leaves out the mark for its unreadable ticks, because those ticks lack changes. Local says that the
-	// other members of the cluster may have no snapshot at this Position, and Exempt lists the slow views that they may not have computed there.
-	if o.Replicated || o.Rebuild == tick.FromLog || c.isReadable(t) {
-		if err := b.Mark(heap.Mark{Local: o.Replicated && !t.Moment.Shared, Exempt: t.Orders.Exempt}); err != nil {
-			b.Discard()
-			return err
-		}
-	}
-	return b.Commit()
-}
-
 // isReadable reports whether all relations can be read as of the end of a tick. During a replay they cannot while some store is ahead.
 func (c *source) isReadable(t *tick.Tick) bool {
 	return t.Tables != nil && !t.To.Less(c.o.StoresAlignedAt)
@@ -318,178 +289,6 @@ func (c *source) applyChanges(ctx context.Context, t *tick.Tick) error {
 		}
 	}
 	return c.columns.Apply(ctx, t, c.passViewExpirations(orderedExpirations(t)))
-}
-
-// addFrame adds the tick t and its snapshot of the database to the schedule, and starts the steps that can then run. wanted has tasks
-// that must take a step for the tick even if their inputs are unchanged, and defined has the tasks whose view definitions it changes.
-// addFrame returns a counted reference to the snapshot, or nil if the tick has none.
-func (c *source) addFrame(t *tick.Tick, wanted, defined []*task) (tickVersion versionRef, err error) {
-	o, s := c.o, c.o.scheduler
-	f := &frame{hasCommits: t.Span.Commits, group: c.group}
-	f.Frame = view.Frame{At: t.To, Catalog: t.Catalog, Moment: t.Moment, Orders: t.Orders, Expirations: c.pending.expirations, Merged: t.Merged,
-		Past: !c.isReadable(t), Arrival: c.time.arrival}
-	f.Moment.Appends = nil
-	if t.OnlyErases {
-		f.Erasures = t.Erasures
-	}
-	v, err := c.newVersion(t, len(defined) > 0)
-	if err != nil {
-		return nil, err
-	}
-	changed := append(c.pending.changed, c.pending.deferred...)
-	// A relation whose rows expire counts as changed, because a view without an incremental form must then run its query again.
-	for id := range t.Orders.Expire {
-		changed = append(changed, id)
-	}
-	for _, a := range t.Moment.Appends {
-		// The start or the end of a Kafka transaction brings no rows, but affects the stream's watermark.
-		if a.Txn != 0 {
-			changed = append(changed, a.Relation)
-		}
-	}
-	var unused []versionRef
-	defer func() { release(unused...) }()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	f.records, f.Ordered = s.mu.newest.records+t.Records, s.mu.newest.Ordered
-	if len(defined) > 0 {
-		f.Ordered = s.findOrdered(t.Catalog)
-	}
-	// A view needs a step if the tick expires its own rows, or its records of rows on which its query has failed (Faults).
-	for _, e := range f.Expirations {
-		if k := s.mu.byID[e.Relation]; k != nil {
-			wanted = append(wanted, k)
-		}
-	}
-	for id := range t.Orders.Faults {
-		if k := s.mu.byID[id]; k != nil {
-			wanted = append(wanted, k)
-		}
-	}
-	wanted = s.mu.alarms.appendDue(wanted, &t.Moment)
-	s.advance(f, changed, wanted)
-	s.noteExpiredInputs(f)
-	s.mu.plan.MarkPending(c.pending.deferred)
-	s.linger(t.Records)
-	if v != nil {
-		previous, err := s.addVersion(v, f.Past)
-		if err != nil {
-			return nil, errors.Join(err, v.Discard())
-		}
-		unused = append(unused, previous)
-		tickVersion = s.mu.newestVersion.Retain()
-	}
-	// The snapshots of the first two ticks at which all relations can be read stay open for all tasks that are behind. A view that has lost
-	// its state must be computed as early as possible, because it may assume that the results of all earlier events are stored. One tick is
-	// not enough, because the view's stored rows may already include the first, and it then writes nothing in that tick.
-	if !f.Past && c.readableTicks < 2 {
-		c.readableTicks++
-		defined = append(defined, slices.Collect(s.eachAwake)...)
-	}
-	for _, k := range defined {
-		k.pin(f, s.mu.newestVersion)
-	}
-	beginsInReplay := !o.ReplayEnd.Less(t.From)
-	if t.Span.EndsMerge || !t.Span.IsMergeable || beginsInReplay { // No step may merge this tick with the next.
-		var exemptTasks []*task
-		// Exemptions for slow views are ignored in a replay, because a view's stored rows may be at exactly this Position.
-		if o.ReplayEnd.Less(t.To) {
-			exemptTasks = s.findExemptTasks(t.Orders.Exempt)
-		}
-		// Nobody reads a backfill, so it needs no step that ends at a shared cut.
-		if o.ReplayEnd.Less(t.To) && t.Span.IsMergeable {
-			exemptTasks = append(exemptTasks, s.findUnconcernedTasks((*task).isBackfill)...)
-		}
-		// The first argument says that the tick had to end here, as it must at a shared cut, where all members of a cluster end a tick.
-		s.pinForQueries(t.Span.EndsMerge || t.Moment.Shared, exemptTasks)
-		s.endGroup()
-		f.exemptTasks = exemptTasks
-		c.group = group{}
-	} else if len(f.Expirations) > 0 {
-		// The views whose rows expire must end a step at this tick, because a step applies only the expirations of its last tick.
-		s.endGroup()
-		f.exemptTasks = s.findUnconcernedTasks(s.isSlowNow)
-	}
-	unused = append(unused, s.forgetPassed()...)
-	s.dispatch()
-	return tickVersion, nil
-}
-
-// newVersion creates the snapshot of the database (the version) for the tick t, and takes ownership of t.Tables. The caller adds the
-// other stores. It returns nil if the relations cannot be read at t, as in a replay while some store is ahead. The exception is a tick
-// that defines views (defines), whose past is reconstructed from undo records: see view/replay.go.
-func (c *source) newVersion(t *tick.Tick, defines bool) (*version.Version, error) {
-	o := c.o
-	v := &version.Version{At: t.To, Time: t.Moment.Now, Catalog: t.Catalog, Tables: t.Tables, Replicated: o.Replicated}
-	// A start that computes the views from the tables (Rebuild is not FromLog) needs no snapshot of the past. It may skip the tables'
-	// changes, so it computes all views at its end, and none of its views depends on when it is computed.
-	hasPast := defines && o.Rebuild == tick.FromLog && !t.To.Less(o.Tables.UndoFloor()) && !t.To.Less(o.Views.UndoFloor())
-	if !c.isReadable(t) && !hasPast {
-		return nil, nil
-	}
-	// The tick normally brings its own snapshot of the tables. Otherwise the tables' store is ahead, and is read through its undo records.
-	if t.Tables != nil {
-		t.Tables = nil
-		return v, nil
-	}
-	now, err := o.Tables.Snapshot()
-	if err != nil {
-		return nil, err
-	}
-	if v.Tables, err = now.AsOf(t.To); err != nil {
-		return nil, errors.Join(err, now.Close())
-	}
-	v.Own(now)
-	return v, nil
-}
-
-// publishTick publishes the tick's snapshot to queries. It first makes durable whatever a replay could not repeat.
-func (c *source) publishTick(t *tick.Tick, tickVersion versionRef) error {
-	o := c.o
-	// The snapshots that are already published still have the erased rows, so new queries of the affected views must wait for the next one.
-	for _, e := range t.Erasures {
-		o.Versions.Withdraw(e.Views...)
-	}
-	isReadable := tickVersion != nil && !t.To.Less(o.StoresAlignedAt) && !t.To.Less(o.TablesAt)
-	// A new shard needs a checkpoint after its first tick. Without one, a restart would have to copy the shard that it was split from again.
-	if isFirstAfterSplit := t.From == o.Split.At && !t.From.IsZero(); isFirstAfterSplit {
-		c.checkpoints.isRequired = true
-	}
-	// The tick has filled a new relation from a topic's earlier records, which retention may remove. Its rows must be durable before they are read.
-	if t.Declared {
-		if err := c.o.IgnoreShortage(errors.Join(o.Tables.Flush(), o.Columnar.Flush())); err != nil {
-			return err
-		}
-	}
-	// The stores of a new shard have rows of the other new shards until they have passed Split.Until, so the checkpoint waits until then.
-	if isReadable && c.checkpoints.isRequired && o.Split.Until.Less(t.To) {
-		c.checkpoints.isRequired = false
-		if err := c.o.IgnoreShortage(c.checkpoint()); err != nil {
-			return err
-		}
-	}
-	if isInReplay := t.To.Less(o.ReplayEnd); isInReplay || !isReadable {
-		return nil
-	}
-	// A node that writes the log appends an event at startup, and the tick of that event is the first that it publishes. The tick that ends
-	// where the tables were at startup precedes that event, so it is not published.
-	if t.To == o.TablesAt && !o.MayFollow() {
-		return nil
-	}
-	// The tick ends at the marker of a consistency check, so its snapshot is kept for a comparison with the other members.
-	if t.Orders.Check {
-		c.checks = append(c.checks, check{tickVersion.Retain(), time.Now().Add(checkRetention)})
-		c.endChecks(maxChecks)
-	}
-	return c.publish(tickVersion, t.Orders.Exempt)
-}
-
-func (c *source) publish(tickVersion versionRef, exempt []delta.RelationID) error {
-	if c.o.Versions.Empty() && !c.o.WithoutViews {
-		c.o.Store.DropOrphanedMirrors(c.catalog)
-	}
-	// The second argument says whether all members of a cluster have a snapshot at this Position.
-	return c.o.Versions.Publish(tickVersion, !c.o.Replicated || c.moment.Shared, exempt...)
 }
 
 // close is called after the last step. It ends any checkpoint in progress, releases the snapshots that were kept for consistency checks,

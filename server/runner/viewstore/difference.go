@@ -123,12 +123,12 @@ func (d *Difference) EmitPieces(fn func(piece delta.Delta, last bool) error) err
 	}
 	err := d.ForEach(func(key []byte, r row.Row, weight int64) error {
 		full := len(minus)+len(plus) >= d.o.PieceRows() || bytesHeld >= int64(d.o.PieceBytes())
-		bytesHeld += r.Bytes()
 		if full && (len(key) == 0 || !bytes.Equal(key, previous)) {
 			if err := flush(false); err != nil {
 				return err
 			}
 		}
+		bytesHeld += r.Bytes()
 		previous = append(previous[:0], key...)
 		if weight < 0 {
 			b.AppendRow(r)
