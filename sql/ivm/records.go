@@ -35,10 +35,18 @@ func keyedByText(t row.Type) bool {
 	return known && !slices.ContainsFunc(fields, func(f row.Field) bool { return !hasByteEquality(f.Type) && !keyedByText(f.Type) })
 }
 
+// hasFloatField reports whether t holds records with a float, at any level. Zero and negative zero are equal, but their texts differ.
+func hasFloatField(t row.Type) bool {
+	fields, _ := t.Fields()
+	return slices.ContainsFunc(fields, func(f row.Field) bool { return row.KindOf(f.Type.OID) == row.KindFloat || hasFloatField(f.Type) })
+}
+
 // keyInput returns the type that the key column k uses to encode a value of type t. That is text for a SQL record that is compared by its text,
 // and otherwise t itself.
 func (c *compiler) keyInput(k *keyColumn, t row.Type) row.Type {
-	if t.HoldsRecords() && (c.legacy || k.isEqualityKey && keyedByText(t)) {
+	// An older view keeps the text of a record with floats, so that its checkpoint still loads.
+	isTextEnough := keyedByText(t) && !(c.derived.watermarkSemantics && hasFloatField(t))
+	if t.HoldsRecords() && (c.legacy || k.isEqualityKey && isTextEnough) {
 		return row.T(row.Text)
 	}
 	return t
