@@ -20,6 +20,8 @@ type Changer struct {
 	pending
 	// planned is the catalog that the running statement was planned against, or nil.
 	planned *catalog.Snapshot
+	// rewriting is the id of the table into which ALTER TABLE is copying rows, or 0.
+	rewriting delta.RelationID
 	// quiet suppresses notices.
 	quiet bool
 }

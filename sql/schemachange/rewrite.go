@@ -348,8 +348,21 @@ func (d *definer) succeed(old, next *catalog.Relation) error {
 // moveBytes is how many bytes of rows a rewrite passes to the transaction at once.
 const moveBytes = 512 << 10
 
+// RefuseRewritten fails if a function that ALTER TABLE has called uses the table whose rows it computes. That table has only the rows that
+// are copied so far.
+func (s *Changer) RefuseRewritten(rel *catalog.Relation) error {
+	if rel.ID != s.rewriting {
+		return nil
+	}
+	return errs.SQL(codes.ObjectInUse, "cannot use %q while ALTER TABLE is rewriting it", rel.Name).
+		WithHint("Add a column, fill it with UPDATE, and then drop the old column.")
+}
+
 // moveRows writes what compute makes of each row of old into its successor.
 func (s *Changer) moveRows(ctx context.Context, old, next *catalog.Relation, compute func(row.Row) (row.Row, error)) error {
+	outer := s.rewriting
+	s.rewriting = next.ID
+	defer func() { s.rewriting = outer }()
 	var moved []row.Row
 	var size int64
 	flush := func() error {
