@@ -74,3 +74,20 @@ func TestSnapshotThatAReplacedViewNeverReachedIsRetried(t *testing.T) {
 		})
 	}
 }
+
+// The statement waits for a table lock, whose holder then commits. Neither its query nor its function may read the state before that commit.
+func TestStableFunctionSharesTheSnapshotOfAWrite(t *testing.T) {
+	for _, statement := range []string{"INSERT INTO copy SELECT n, read() FROM t", "DROP TABLE copy; CREATE TABLE copy AS SELECT n, read() FROM t"} {
+		t.Run(statement, func(t *testing.T) {
+			s := nodetest.Start(t)
+			c, holder := s.Connect(t), s.Connect(t)
+			nodetest.Exec(t, holder, "CREATE TABLE t (n int)", "INSERT INTO t VALUES (1)", "CREATE TABLE copy (n int, read int)",
+				"CREATE FUNCTION read() RETURNS int STABLE LANGUAGE plpgsql AS $$BEGIN RETURN (SELECT n FROM t); END$$", "BEGIN; LOCK t")
+			done := background(c, statement)
+			nodetest.Eventually(t, s.Connect(t), "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+			nodetest.Exec(t, holder, "UPDATE t SET n = 2; COMMIT")
+			fixture.MustSucceed(t, <-done)
+			answers(t, c, "TABLE copy", "2|2")
+		})
+	}
+}

@@ -20,8 +20,15 @@ type racer struct {
 	err error
 }
 
-// isolationLevels are the kinds of racers that use SQL. Below SERIALIZABLE only a single change of one key is sure to have a serial order.
-var isolationLevels = map[string]string{"committed": "READ COMMITTED", "nested": "READ COMMITTED", "repeatable": "REPEATABLE READ", "serializable": "SERIALIZABLE"}
+// isolationLevels are the kinds of racers that use SQL. Below SERIALIZABLE only a single change of one key is sure to have a serial order,
+// unless all racers are "locked", and so first lock the same row.
+var isolationLevels = map[string]string{
+	"committed":    "READ COMMITTED",
+	"nested":       "READ COMMITTED",
+	"locked":       "READ COMMITTED",
+	"repeatable":   "REPEATABLE READ",
+	"serializable": "SERIALIZABLE",
+}
 
 // race runs writes concurrently. The result must be that of the acknowledged writes in some order.
 func (r *run) race(o Operation) error {
@@ -68,6 +75,9 @@ func (r *run) parseRacer(word string) (*racer, error) {
 	one.change = together(all)
 	if one.kind == "nested" {
 		one.sql = "SAVEPOINT a; " + one.sql + "; SAVEPOINT b; " + one.sql + "; ROLLBACK TO b"
+	}
+	if one.kind == "locked" {
+		one.sql = "INSERT INTO mutex VALUES (1) ON CONFLICT (id) DO UPDATE SET id = 1; " + one.sql
 	}
 	return one, err
 }
@@ -122,11 +132,12 @@ func (g *generator) races() {
 		family := g.oneOf("row", "row", "range", "range", "order", "order", "order", "event")
 		kinds := []string{"committed", "committed", "nested", "nested", "repeatable", "serializable", "produce", "kafka-commit"}
 		g.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] }) // A second Kafka transaction would fence the first.
+		serialKind := g.oneOf("serializable", "locked")
 		var words []string
 		for _, kind := range kinds[:2+g.IntN(3)] {
 			changes := g.racingChange(family)
 			if family == "range" {
-				kind = "serializable"
+				kind = serialKind
 				changes += g.oneOf("", "", "/"+g.racingChange("row"))
 			}
 			words = append(words, fmt.Sprintf("%s/%dms/%dms/%s", kind, g.IntN(4), g.IntN(2)*g.IntN(6), changes))

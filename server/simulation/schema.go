@@ -51,6 +51,7 @@ func schemaOf(setup Operation) []string {
 		"CREATE FUNCTION link(int, int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT (31 * $1 + $2) % 1000003'",
 		"CREATE AGGREGATE chain(int) (sfunc = link, stype = int, initcond = '0')",
 		nextBalance,
+		"CREATE TABLE mutex (id int PRIMARY KEY)",
 		"CREATE ROLE reader LOGIN",
 		"CREATE VIEW team_accounts AS SELECT id, team, balance, note FROM accounts WHERE is_member(team)",
 		"GRANT SELECT ON accounts, members, team_accounts TO reader",

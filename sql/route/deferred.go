@@ -61,7 +61,7 @@ func (s *Frame) OpenDeferred(ctx context.Context, d *Deferred, args []row.Value)
 	}
 	// The statement's other queries find the shared state in src.heapSnapshot, so that field must be set even if src reads a version.
 	if src := rows.src; src.heapSnapshot == nil && !src.borrowsState {
-		if err = s.o.Sequencer.AwaitAcknowledged(ctx); err == nil {
+		if err = s.awaitCommits(ctx); err == nil {
 			src.heapSnapshot, err = s.o.Tables.Snapshot()
 		}
 		if err != nil {

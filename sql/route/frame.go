@@ -130,6 +130,9 @@ const (
 // runChoice starts a query with the executors that c selects. The row executor always drives it, and takes the rows of delegated sub-plans
 // from DuckDB or the shards. If check is set, runChoice fails with ErrRedefined when a relation was altered after the query was planned.
 func (s *Frame) runChoice(ctx context.Context, r *Route, c choice, args []row.Value, check bool) (_ *Rows, err error) {
+	if err := s.fixMoment(ctx, r); err != nil {
+		return nil, err
+	}
 	// c.delegation is nil unless DuckDB runs some of the plan. The columnar copies of views that DuckDB reads (mirrors) are requested before
 	// the snapshot is taken, because only later snapshots include them.
 	if c.delegation != nil {
@@ -241,6 +244,9 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 // tables have everything that was durable when the statement began.
 func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	if s.Writes && r.readsViews {
+		if err := s.session.Tx().AwaitPredecessorsDurable(ctx); err != nil {
+			return nil, err
+		}
 		s.AdvanceReadPosition(s.o.Log.End())
 	}
 	h, err := s.acquireAfterExchange(ctx, r)

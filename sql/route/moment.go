@@ -7,25 +7,31 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Moment is a snapshot of all stores, with the transaction's own changes, as a statement found them when it began. All queries of a stable
-// function read it, so that they see the same state as the calling statement.
+// Moment is the state that a statement shares with the stable functions that it calls. It has the transaction's own changes from before the
+// statement, and a snapshot of the stores. That snapshot is taken by the first query that needs it, once that query has its table locks.
 type Moment struct {
-	// src.heapSnapshot belongs to src.version, unless that is nil.
+	// src.heapSnapshot is nil until the snapshot is taken. It belongs to src.version, unless that is nil.
 	src source
-	// sharers counts the calls of Share that no Close has followed.
-	sharers int
+	// holders counts NewMoment and the calls of Share, minus the calls of Close.
+	holders int
 }
 
-// FixMoment returns a Moment with the present state. The caller must close it.
-func (s *Reader) FixMoment(ctx context.Context) (m *Moment, err error) {
-	m = &Moment{}
-	if err := s.fixStores(ctx, &m.src); err != nil {
-		return nil, err
-	}
+// NewMoment returns the Moment of a statement that is about to begin. The caller must close it.
+func (s *Reader) NewMoment() *Moment {
+	m := &Moment{holders: 1}
 	if s.session.Modes().AsOf == "" {
 		m.src.own = s.session.Begin().Freeze()
 	}
-	return m, nil
+	return m
+}
+
+// fixMoment takes the snapshot of the frame's Moment, if it has none and the query r needs it.
+func (s *Frame) fixMoment(ctx context.Context, r *Route) error {
+	readsNothing := len(r.relations) == 0 && !r.needsSnapshot
+	if !s.moment.Open() || s.moment.src.heapSnapshot != nil || readsNothing {
+		return nil
+	}
+	return s.fixStores(ctx, &s.moment.src)
 }
 
 // fixStores gives src a snapshot of the committed state. It waits for no view, because it is not known yet which views will be read.
@@ -33,12 +39,12 @@ func (s *Reader) fixStores(ctx context.Context, src *source) (err error) {
 	hasOtherVersion := s.fixedVersion != nil || s.session.Modes().AsOf != "" || s.needsSnapshot()
 	// No version exists while the server recovers, but the tables can be read already.
 	if !hasOtherVersion && !s.o.Versions.Empty() {
-		if src.version, err = s.awaitVersion(ctx, s.minReadPosition(false)); err == nil {
+		if src.version, err = s.awaitRecent(ctx, false); err == nil {
 			src.heapSnapshot = src.version.Value.Tables
 		}
 		return err
 	}
-	if err := s.o.Sequencer.AwaitAcknowledged(ctx); err != nil {
+	if err := s.awaitCommits(ctx); err != nil {
 		return err
 	}
 	if s.session.Modes().Latest {
@@ -51,29 +57,30 @@ func (s *Reader) fixStores(ctx context.Context, src *source) (err error) {
 }
 
 // Open reports whether the moment can be read. m may be nil.
-func (m *Moment) Open() bool { return m != nil && m.src.heapSnapshot != nil }
+func (m *Moment) Open() bool { return m != nil && m.holders > 0 }
 
 // Share keeps the moment open until one more Close. It returns nil if the moment is not open.
 func (m *Moment) Share() *Moment {
 	if !m.Open() {
 		return nil
 	}
-	m.sharers++
+	m.holders++
 	return m
 }
 
 // Close releases the state once nobody shares it. m may be nil.
 func (m *Moment) Close() {
-	switch {
-	case m == nil:
-	case m.sharers > 0:
-		m.sharers--
-	default:
-		if m.src.version != nil {
-			m.src.heapSnapshot = nil
-		}
-		_ = m.src.close()
+	if !m.Open() {
+		return
 	}
+	m.holders--
+	if m.holders > 0 {
+		return
+	}
+	if m.src.version != nil {
+		m.src.heapSnapshot = nil
+	}
+	_ = m.src.close() // The snapshot was only read, so an error does not matter.
 }
 
 // ReadAt makes the frame's queries read the snapshot m. A query ignores m if one of its relations was created or altered after m was taken.
@@ -82,7 +89,7 @@ func (s *Frame) ReadAt(m *Moment) { s.moment = m }
 // sharedSource returns the source whose snapshot a query must share: that of the enclosing statement, or else the one set by ReadAt. It
 // returns nil if the query takes its own snapshot.
 func (s *Frame) sharedSource(r *Route) *source {
-	if s.enclosing != nil || !s.moment.Open() {
+	if s.enclosing != nil || !s.moment.Open() || s.moment.src.heapSnapshot == nil {
 		return s.enclosing
 	}
 	at := s.moment.src.heapSnapshot.Position()
@@ -92,11 +99,11 @@ func (s *Frame) sharedSource(r *Route) *source {
 	return &s.moment.src
 }
 
-// acquireAtMoment returns the version of the frame's Moment, if the query shares it. Otherwise it acquires a recent version that has the
+// acquireAtMoment returns the version of the source that the query shares, if there is one. Otherwise it acquires a recent version that has the
 // query's views.
 func (s *Frame) acquireAtMoment(ctx context.Context, r *Route) (Version, error) {
 	shared := s.sharedSource(r)
-	if s.enclosing != nil || shared == nil || shared.version == nil || s.checkPinned(shared.version.Value, r.relations) != nil {
+	if shared == nil || shared.version == nil || s.checkPinned(shared.version.Value, r.relations) != nil {
 		return s.acquire(ctx, r.readsViews, r.relations...)
 	}
 	s.AdvanceReadPosition(shared.version.Value.At)

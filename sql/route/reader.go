@@ -69,6 +69,8 @@ type Reader struct {
 	// to which the view had to reflect its input, and seen is the value of Reader.seen after the read. If Reader.seen is still the same at
 	// the next such read, that read need not wait for newer input (neededInput).
 	lastExchangedRead struct{ needed, seen log.Position }
+	// hasWrittenNewestRows is set from NoteWriteOfNewestRows until the transaction ends.
+	hasWrittenNewestRows bool
 	// txVersion is the version that a REPEATABLE READ or SERIALIZABLE transaction reads.
 	txVersion Version
 	// fixedVersion is the version that all queries of the session read, or nil.
@@ -105,8 +107,16 @@ func (s *Reader) AdvanceReadPosition(p log.Position) {
 	}
 }
 
+// NoteWriteOfNewestRows is called after a write that has worked on the newest rows of a table, such as an UPDATE. The session's later
+// reads of materialized views must include those rows.
+func (s *Reader) NoteWriteOfNewestRows() {
+	s.AdvanceReadPosition(s.o.Log.End())
+	s.hasWrittenNewestRows = s.session.Tx() != nil
+}
+
 // EndTransaction releases the versions that the transaction holds.
 func (s *Reader) EndTransaction() {
+	s.hasWrittenNewestRows = false
 	if s.txVersion != nil {
 		_ = s.txVersion.Release()
 		s.txVersion = nil
@@ -139,7 +149,7 @@ func (s *Reader) minReadPosition(withViews bool) log.Position {
 	// A transaction that has locked rows must not see an older state of them, so it reads at the end of the log.
 	if !isLatest {
 		tx := s.session.Tx()
-		isLatest = tx != nil && tx.LocksRows()
+		isLatest = tx != nil && (s.hasWrittenNewestRows || tx.LocksRows())
 	}
 	if end := s.o.Log.End(); isLatest && at.Less(end) {
 		at = end
@@ -179,9 +189,26 @@ func (d *Stores) awaitTables(ctx context.Context, at log.Position) error {
 	return d.o.AwaitStores(ctx, func(ctx context.Context) error { return d.o.WaitApplied(ctx, at) })
 }
 
-// acquire waits for a version at or after minReadPosition.
+// awaitCommits waits until the heap has the commits to the tables that the session must see, or to all tables if none is given. Those are
+// the acknowledged commits, and the commits of the earlier holders of the transaction's locks.
+func (s *Reader) awaitCommits(ctx context.Context, tables ...*catalog.Relation) error {
+	if err := s.session.Tx().AwaitPredecessors(ctx, tables...); err != nil {
+		return err
+	}
+	return s.o.Sequencer.AwaitAcknowledged(ctx, tables...)
+}
+
+// awaitRecent waits for a version at or after minReadPosition.
+func (s *Reader) awaitRecent(ctx context.Context, withViews bool, relations ...*catalog.Relation) (Version, error) {
+	if err := s.session.Tx().AwaitPredecessorsDurable(ctx); err != nil {
+		return nil, err
+	}
+	return s.awaitVersion(ctx, s.minReadPosition(withViews), relations...)
+}
+
+// acquire is awaitRecent for a version that the session is certain to read.
 func (s *Reader) acquire(ctx context.Context, withViews bool, relations ...*catalog.Relation) (Version, error) {
-	h, err := s.awaitVersion(ctx, s.minReadPosition(withViews), relations...)
+	h, err := s.awaitRecent(ctx, withViews, relations...)
 	if err == nil && s.seen.Less(h.Value.At) {
 		s.seen = h.Value.At
 	}

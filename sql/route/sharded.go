@@ -103,7 +103,7 @@ type shardedStreams struct {
 // snapshot, and makes them keep theirs until the transaction ends.
 func (s *Reader) acquireSnapshot(ctx context.Context) (Version, error) {
 	if !s.anySharded() {
-		return s.awaitVersion(ctx, s.o.Log.End())
+		return s.awaitRecent(ctx, false)
 	}
 	h, err := s.acquireCut(ctx, false)
 	if err == nil {
@@ -124,6 +124,9 @@ func (s *Reader) holdEverywhere(v Version) {
 // acquireCut waits for a recent enough snapshot, as Reader.acquire does. It accepts only one at a shared cut, a Position at which every node
 // has a snapshot, so that all shards can read the same state.
 func (s *Reader) acquireCut(ctx context.Context, withViews bool, relations ...*catalog.Relation) (h Version, err error) {
+	if err := s.session.Tx().AwaitPredecessorsDurable(ctx); err != nil {
+		return nil, err
+	}
 	need := views.Need{Views: version.IDs(relations...), Shared: true}
 	// least includes what the session has written or read. wanted is the Position that the statement would normally wait for, which may be
 	// the end of the log.

@@ -174,7 +174,11 @@ func (s *source) Get(ctx context.Context, rel *catalog.Relation, key []row.Value
 	// it first and need not wait.
 	if s.readsLiveHeap() && lock == plan.NoLock {
 		var stack [96]byte
-		encoded, pending, err := s.frame.o.Sequencer.Acknowledged(ctx, rel, rows.KeyOf(stack[:0], rel, key))
+		k := rows.KeyOf(stack[:0], rel, key)
+		if err := s.frame.session.Tx().AwaitPredecessorsOfRow(ctx, rel, k); err != nil {
+			return nil, false, err
+		}
+		encoded, pending, err := s.frame.o.Sequencer.Acknowledged(ctx, rel, k)
 		isDeleted := pending && encoded == nil
 		if err != nil || isDeleted {
 			return nil, false, err
@@ -207,11 +211,11 @@ func (s *source) catchUp(ctx context.Context, r *Route) error {
 		return nil
 	// A data-modifying WITH may read other tables from the same snapshot, so wait for the commits to all tables.
 	case r.needsSnapshot:
-		return s.frame.o.Sequencer.AwaitAcknowledged(ctx)
+		return s.frame.awaitCommits(ctx)
 	case s.singleRead || len(r.relations) == 0:
 		return nil
 	}
-	return s.frame.o.Sequencer.AwaitAcknowledged(ctx, r.relations...)
+	return s.frame.awaitCommits(ctx, r.relations...)
 }
 
 // Scan reads the rows within a request's bounds.
@@ -258,7 +262,7 @@ func (s *source) scan(ctx context.Context, q *exec.ScanRequest) (exec.Iterator, 
 	}
 	// This scan reads the newest rows of the table, so the acknowledged commits must be applied first.
 	if s.readsLiveHeap() || q.Lock != plan.NoLock {
-		if err := s.frame.o.Sequencer.AwaitAcknowledged(ctx, rel); err != nil {
+		if err := s.frame.awaitCommits(ctx, rel); err != nil {
 			return nil, err
 		}
 	}

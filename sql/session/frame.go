@@ -45,10 +45,9 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 			_ = r.Close()
 		}
 	}
-	// A write works on the newest rows of its table, and its result or error may reveal them, as a duplicate key does. The session's later reads
-	// of materialized views must then include those rows.
+	// A write works on the newest rows of its table, and its result or error may reveal them, as a duplicate key does.
 	if s.hasTriedWrites && (err != nil || revealsRows(p)) {
-		s.reader.AdvanceReadPosition(s.db.o.Log.End())
+		s.reader.NoteWriteOfNewestRows()
 	}
 	return r, err
 }

@@ -96,6 +96,7 @@ func (s *frame) runWithRestarts(ctx context.Context, once func() error) error {
 			return err
 		}
 		s.moment = nil
+		s.reads.ReadAt(nil)
 		// A commit releases its locks before queries can see its rows. The next attempt must see them, so it waits until they are applied.
 		if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil {
 			return err

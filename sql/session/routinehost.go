@@ -206,9 +206,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	if p.statement == nil { // Only the FETCH and CLOSE statements that Control returns have no SQL text.
 		return s.newFrame().execute(ctx, p, nil)
 	}
-	if err := h.fixMoment(ctx); err != nil {
-		return nil, err
-	}
+	h.ensureMoment()
 	if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
 		return nil, err
 	}
@@ -236,16 +234,12 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	return r, nil
 }
 
-// fixMoment takes the snapshot that all queries of a STABLE or IMMUTABLE function read, unless the function has inherited one from its caller.
-func (h *host) fixMoment(ctx context.Context) (err error) {
-	if !h.readOnly || h.moment.Open() {
-		return nil
+// ensureMoment gives all queries of a STABLE or IMMUTABLE function one snapshot, unless the function has inherited one from its caller.
+func (h *host) ensureMoment() {
+	if h.readOnly && !h.moment.Open() {
+		h.moment = h.s.reader.NewMoment()
+		h.restore = append(h.restore, h.moment.Close)
 	}
-	if h.moment, err = h.s.reader.FixMoment(ctx); err != nil {
-		return err
-	}
-	h.restore = append(h.restore, h.moment.Close)
-	return nil
 }
 
 // checkNotInUse fails if a statement has redefined or truncated a relation that an enclosing statement is changing. defined is the number
@@ -304,9 +298,7 @@ func (h *host) Open(name string, declare routine.Statement, args []row.Value) (s
 	st := *declare.Plan().(*plan.DeclareCursor)
 	st.Name = name
 	ctx, p := h.s.statementContext(), declare.(*prepared)
-	if err := h.fixMoment(ctx); err != nil {
-		return "", err
-	}
+	h.ensureMoment()
 	query, err := p.route(ctx, st.Query)
 	if err != nil {
 		return "", err

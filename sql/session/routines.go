@@ -100,21 +100,22 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	if h := s.routines.caller; h != nil {
 		f.nested, f.moment = h.nested, h.moment
 	}
-	// p.calls.Stable is set if a called function must see the tables as its statement does. A CALL takes no such snapshot.
-	if _, calls := p.plan.(*plan.Call); p.calls.Stable && !f.moment.Open() && !calls {
-		if f.moment, err = s.reader.FixMoment(ctx); err != nil {
-			return nil, err
-		}
+	// p.calls.Stable says that the statement's text calls such a function. A write may also call one through a default or a trigger. A CALL
+	// shares no snapshot, because its procedure may commit.
+	_, modifies := p.plan.(plan.Modification)
+	_, isCall := p.plan.(*plan.Call)
+	if (p.calls.Stable || modifies || p.modifiesInWith) && !f.moment.Open() && !isCall {
+		f.moment = s.reader.NewMoment()
 		own = f.moment
 	}
-	// The statement appends its targets to writeTargets, and outer is the length to which that list returns afterwards. A plain query reads the
-	// same snapshot as its stable functions.
-	moment, outer := f.moment, len(s.routines.writeTargets)
-	if _, selects := p.plan.(*plan.Select); selects && p.plan.ReadOnly() && !p.modifiesInWith {
-		f.reads.ReadAt(moment)
-	} else if _, modifies := p.plan.(plan.Modification); modifies {
+	if sharesMoment(p) {
+		f.reads.ReadAt(f.moment)
+	}
+	if modifies {
 		s.begin() // The transaction starts here, so that defaults and triggers get the same value of now().
 	}
+	// The statement appends its targets to writeTargets, and outer is the length to which that list returns afterwards.
+	outer := len(s.routines.writeTargets)
 	r, err = f.run(ctx, p, args)
 	s.routines.writeTargets = s.routines.writeTargets[:outer]
 	hasEnded := err != nil || (r.rows == nil && r.copy == nil)
@@ -124,6 +125,21 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 		r.finish = func(error) { f.endRoutines(own) }
 	}
 	return r, err
+}
+
+// sharesMoment reports whether a statement's own queries read the snapshot of its stable functions. A locking read does not, because it
+// returns the newest rows. A write that names no such function does not either, because it may need no snapshot at all.
+func sharesMoment(p *prepared) bool {
+	switch p.plan.(type) {
+	case *plan.Select:
+		if !p.modifiesInWith {
+			return p.plan.ReadOnly()
+		}
+	case plan.Modification, *plan.CreateRelation:
+	default:
+		return false
+	}
+	return p.calls.Stable
 }
 
 // endRoutines frees the statement's trigger state, and closes own. That is the snapshot which the statement has taken for its stable functions,

@@ -7,7 +7,8 @@
 // A transaction (Tx) gathers row changes, each under a row lock. Commit takes the sequencer's mutex, validates the transaction, submits the
 // append, makes its rows pending, releases the locks, and only then waits for the disk. So the writers of a hot row are limited by the mutex,
 // not by one commit per fsync. The next writer may build on a pending row, because its own entry comes later in the same journal and cannot
-// be durable without it. Everybody else reads durable rows.
+// be durable without it. Everybody else reads durable rows, so a transaction that has taken a lock may have to wait before it reads others
+// (predecessors.go).
 //
 // The changes are in one write buffer (package buffer), which moves to disk when it outgrows memory. Such a transaction is called large. The
 // buffer's index then holds its row locks too, as it does for a bulk insert, or load (load.go, bufferedlocks.go). One encoder turns the

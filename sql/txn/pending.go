@@ -218,16 +218,7 @@ func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Re
 		return nil
 	}
 	s.mu.Lock()
-	at := s.mu.lastEarlyAck
-	if len(tables) > 0 {
-		var written log.Position
-		for _, r := range tables {
-			if p := s.mu.lastWrite[r.ID]; written.Less(p) {
-				written = p
-			}
-		}
-		at = minPosition(at, written)
-	}
+	at := s.limitToWritesOf(tables, s.mu.lastEarlyAck)
 	s.mu.Unlock()
 	// An acknowledged commit is durable, so the wait never needs to go beyond the durable end of the log.
 	return s.o.WaitApplied(ctx, minPosition(at, s.o.Log.End()))

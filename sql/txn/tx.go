@@ -56,6 +56,8 @@ type Tx struct {
 	needsSpace           bool           // applying its definitions writes much data
 	acksEarly            bool           // the commit is acknowledged before it is applied
 	dependencies         []*log.Ticket  // appends, perhaps not durable yet, whose rows it has seen
+	lastPredecessor      *log.Ticket    // the newest append at its last lock request, or nil (predecessors.go)
+	hasWaitedForLock     bool           // a lock request has had to wait
 	diskErr              error          // a disk error that has ended it
 	memory               limit.Account  // its share of Options.Memory
 	lastLocked           lastLocked
@@ -183,6 +185,12 @@ func (tx *Tx) release() {
 func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	if !tx.Dirty() {
 		tx.Rollback()
+		// The session's next transaction must see the commit for which this one has waited. An append of its own would ensure that.
+		if tx.hasWaitedForLock {
+			if err := tx.AwaitPredecessors(ctx); err != nil {
+				return log.Position{}, err
+			}
+		}
 		// Nothing is written, but the transaction may have read rows of commits that are not durable yet, and must fail if those do.
 		return log.Position{}, tx.AwaitSeen(ctx)
 	}

@@ -204,6 +204,7 @@ func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout
 	added, granted := s.mu.locks.tryAcquire(h, res)
 	switch {
 	case granted:
+		tx.notePredecessors()
 		s.mu.Unlock()
 	case timeout < 0:
 		s.mu.Unlock()
@@ -224,6 +225,7 @@ func (tx *Tx) awaitFree(ctx context.Context, res Resource, want modes, currentHo
 	s.mu.Lock()
 	holders := s.mu.locks.holders(res)
 	if !slices.ContainsFunc(holders, func(h holder) bool { return h.conflictsWith(w.holder) }) {
+		tx.notePredecessors()
 		s.mu.Unlock()
 		return nil
 	}
@@ -258,5 +260,7 @@ func (tx *Tx) wait(ctx context.Context, w *waiter, timeout time.Duration) (err e
 	if s.mu.locks.removeWaiter(w) {
 		return err
 	}
+	tx.hasWaitedForLock = true
+	tx.notePredecessors()
 	return cmp.Or(w.err, tx.abortErr)
 }
