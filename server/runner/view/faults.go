@@ -200,7 +200,7 @@ func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 		}
 		now.Own = len(first) > 0 && (first[0].Class != version.RowFault || !v.rel.SkipsFaults())
 	}
-	if now.Origin, err = k.findFailingInput(t); err != nil {
+	if now.Origin, err = k.findFailingInput(t, v.inputs); err != nil {
 		return err
 	}
 	if now.Origin == 0 && now.Own {
@@ -216,10 +216,10 @@ func (k *Task) noteFailing(t *Step, b *viewstore.Batch) error {
 	return err
 }
 
-// findFailingInput looks for an input view that is unreadable at the end of the step t because of a failing row. It returns the id of the
+// findFailingInput looks among inputs for a view that is unreadable at the end of the step t because of a failing row. It returns the id of the
 // view in which that failure originates, or 0. It reads version.Failures as of the step's end, because the inputs may have advanced
 // since.
-func (k *Task) findFailingInput(t *Step) (delta.RelationID, error) {
+func (k *Task) findFailingInput(t *Step, inputs []delta.RelationID) (delta.RelationID, error) {
 	now, err := k.o.Views.Snapshot()
 	if err != nil {
 		return 0, err
@@ -230,7 +230,7 @@ func (k *Task) findFailingInput(t *Step) (delta.RelationID, error) {
 		return 0, err
 	}
 	defer func() { _ = then.Close() }()
-	for _, id := range k.v.inputs {
+	for _, id := range inputs {
 		if input, err := version.FailingOf(then, id); input.Origin != 0 || err != nil {
 			return input.Origin, err
 		}

@@ -76,6 +76,11 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if err := k.rows.Define(ctx, b, before, rel); err != nil {
 		return err
 	}
+	if before != nil && b != nil {
+		if err := viewstore.DeleteIncompleteInput(b, rel.ID); err != nil {
+			return err
+		}
+	}
 	// Without a backfill, the circuit is empty and is computed later. These fields tell that computation which stored rows it must keep. It keeps
 	// the closed windows of an old view with emit = 'on_window_close' (Final), unless the definition predates that rule (StreamSemantics). Any
 	// view inherits the rows that cannot be computed again. Other rows of a replaced query are discarded, unless the new view is Final or has a

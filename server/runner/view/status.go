@@ -119,6 +119,9 @@ func (k *Task) Describe() {
 	if v.lacksExpired {
 		d.Unbounded = append(slices.Clip(d.Unbounded), "gap: the view had lost its state, and was computed again without the events that have expired")
 	}
+	if k.Fill == nil {
+		d.Unbounded = k.appendIncompleteInputWarning(d.Unbounded)
+	}
 	if d.now.nodes != nil && v.store != nil {
 		d.Disk = v.store.Bytes()
 	}

@@ -226,6 +226,9 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if err := k.noteFailing(t, b); err != nil {
 		return err
 	}
+	if err := k.noteIncompleteInput(t, b); err != nil {
+		return err
+	}
 	return k.noteGap(t, b)
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -19,12 +20,13 @@ import (
 
 // Progress says how much of its input the stored rows of a view reflect, so that the view can resume from them without a checkpoint. It
 // is stored as an internal index of the key-value store that has those rows, so it is written in the same batch and needs no undo
-// records: see docs/internals/format/heap.md. That index has three kinds of data:
+// records: see docs/internals/format/heap.md. That index has four kinds of data:
 //
 //   - The Stop and the field Times, which encodes the watermarks and the number of rows read from each input. WriteTimes overwrites them.
 //   - The fields Failed and LatePoints, to which AddEvents adds. Failed counts the events on which the query has failed. A late point has
 //     the watermarks at a point of the input where late rows arrived, so that a replay treats the same rows as late.
 //   - The gap start, which is not a field. It is the Position after which the stored aggregates of a view that is not running lack input.
+//   - The time at which the view last joined events with a failing or stopped view, which is not a field either.
 //
 // When a view resumes, Reading.CountAfter, at the end of this file, tells it how many input rows it has missed.
 type Progress struct {
@@ -47,11 +49,12 @@ type Stop struct {
 
 // The first byte of a key in a view's progress index says what the entry holds.
 const (
-	latePointEntry = 'c' // the watermarks at a point where late rows arrived
-	definedEntry   = 'd' // the Stop and the watermarks from which a new definition resumed
-	failedEntry    = 'f' // an event on which the query has failed
-	gapStartEntry  = 'l' // the Position after which the stored aggregates lack input
-	newestEntry    = 'n' // the current Stop and watermarks
+	latePointEntry  = 'c' // the watermarks at a point where late rows arrived
+	definedEntry    = 'd' // the Stop and the watermarks from which a new definition resumed
+	failedEntry     = 'f' // an event on which the query has failed
+	incompleteEntry = 'i' // when events last met an input that lacked rows
+	gapStartEntry   = 'l' // the Position after which the stored aggregates lack input
+	newestEntry     = 'n' // the current Stop and watermarks
 )
 
 // progressIndex returns the id of the index that has a view's Progress. No id of the catalog has these high bits.
@@ -165,6 +168,23 @@ func WriteGapStart(b *Batch, view delta.RelationID, after log.Position) error {
 // DeleteGapStart removes the Position that WriteGapStart has stored. It is called when the view's state has been computed again.
 func DeleteGapStart(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), []byte{gapStartEntry})
+}
+
+// ReadIncompleteInput returns the time that WriteIncompleteInput has last stored for a view.
+func ReadIncompleteInput(from heap.Reader, view delta.RelationID) (at time.Time, found bool, _ error) {
+	value, found, err := from.GetIndex(progressIndex(view), []byte{incompleteEntry})
+	micros, _ := binary.Varint(value)
+	return time.UnixMicro(micros), found, err
+}
+
+// WriteIncompleteInput records that a view has joined events with a view that was failing or stopped at the given time.
+func WriteIncompleteInput(b *Batch, view delta.RelationID, at time.Time) error {
+	return b.SetIndex(progressIndex(view), []byte{incompleteEntry}, binary.AppendVarint(nil, at.UnixMicro()))
+}
+
+// DeleteIncompleteInput removes that record.
+func DeleteIncompleteInput(b *Batch, view delta.RelationID) error {
+	return b.DeleteIndex(progressIndex(view), []byte{incompleteEntry})
 }
 
 // CountAfter returns the number of rows that a stream or an append-only view has received after the given Position. lost is true if some
