@@ -17,8 +17,9 @@ const ListingHint = `In psql, \d lists all relations and \dRp the publications. 
 const (
 	streamHint = "A stream is a table that only grows: CREATE TABLE name (...) WITH (append_only). It reads the topic of its name, or that of the option topic. " +
 		"CREATE MATERIALIZED VIEW name AS SELECT ... derives one stream from others."
-	sinkHint = "A publication writes changes to a topic: CREATE PUBLICATION name FOR TABLE ... WITH (topic = '...')."
-	emitHint = "To follow a query, subscribe to it at /v1/subscribe?snapshot=true&query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
+	sourceHint = streamHint + " The server is itself a Kafka broker, unless --brokers names another cluster. CREATE SUBSCRIPTION follows a PostgreSQL database."
+	sinkHint   = "A publication writes changes to a topic: CREATE PUBLICATION name FOR TABLE ... WITH (topic = '...')."
+	emitHint   = "To follow a query, subscribe to it at /v1/subscribe?snapshot=true&query=..., or create a materialized view of it and run COPY (SELECT * FROM changes('name')) TO STDOUT. " +
 		"A view WITH (emit = 'on_window_close') has only final results."
 	describeHint  = `In psql, \d+ name describes a relation. Or query information_schema.columns, and pg_get_viewdef('name') for the query of a view.`
 	windowHint    = "A window is a function in FROM: SELECT window_end, count(*) FROM tumble(stream, time_column, '1 minute') GROUP BY 1. There are also hop, cumulate and session."
@@ -33,8 +34,8 @@ const (
 var dialectHints = map[string]string{
 	"create stream":     streamHint,
 	"replace stream":    streamHint,
-	"create source":     streamHint + " CREATE SUBSCRIPTION follows a PostgreSQL database.",
-	"replace source":    streamHint + " CREATE SUBSCRIPTION follows a PostgreSQL database.",
+	"create source":     sourceHint,
+	"replace source":    sourceHint,
 	"append only":       streamHint,
 	"create sink":       sinkHint,
 	"replace sink":      sinkHint,
