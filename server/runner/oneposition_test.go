@@ -91,3 +91,13 @@ func TestStableFunctionSharesTheSnapshotOfAWrite(t *testing.T) {
 		})
 	}
 }
+
+func TestStableFunctionOfACursorReadsNoReplacedView(t *testing.T) {
+	s := nodetest.Start(t)
+	c, other := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, other, "CREATE TABLE t (n int)", "INSERT INTO t VALUES (1)", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM t",
+		"CREATE FUNCTION read() RETURNS bigint STABLE LANGUAGE plpgsql AS $$BEGIN RETURN (TABLE total); END$$")
+	nodetest.Exec(t, c, "BEGIN", "DECLARE z NO SCROLL CURSOR FOR SELECT n FROM t UNION ALL SELECT read()")
+	nodetest.Exec(t, other, "UPDATE t SET n = 2", "DROP MATERIALIZED VIEW total", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM t")
+	fails(t, c, "FETCH ALL z", "40001")
+}

@@ -83,7 +83,7 @@ func (m *Moment) Close() {
 	_ = m.src.close() // The snapshot was only read, so an error does not matter.
 }
 
-// ReadAt makes the frame's queries read the snapshot m. A query ignores m if one of its relations was created or altered after m was taken.
+// ReadAt makes the frame's queries read the snapshot m. A query ignores m if one of its tables was created or altered after m was taken.
 func (s *Frame) ReadAt(m *Moment) { s.moment = m }
 
 // sharedSource returns the source whose snapshot a query must share: that of the enclosing statement, or else the one set by ReadAt. It
@@ -93,7 +93,8 @@ func (s *Frame) sharedSource(r *Route) *source {
 		return s.enclosing
 	}
 	at := s.moment.src.heapSnapshot.Position()
-	if slices.ContainsFunc(r.relations, func(rel *catalog.Relation) bool { return at.Less(rel.RowsSince) }) {
+	hasNewerRows := func(rel *catalog.Relation) bool { return rel.Kind != catalog.MaterializedView && at.Less(rel.RowsSince) }
+	if slices.ContainsFunc(r.relations, hasNewerRows) {
 		return nil
 	}
 	return &s.moment.src
@@ -103,8 +104,11 @@ func (s *Frame) sharedSource(r *Route) *source {
 // query's views.
 func (s *Frame) acquireAtMoment(ctx context.Context, r *Route) (Version, error) {
 	shared := s.sharedSource(r)
-	if shared == nil || shared.version == nil || s.checkPinned(shared.version.Value, r.relations) != nil {
+	if shared == nil || shared.version == nil {
 		return s.acquire(ctx, r.readsViews, r.relations...)
+	}
+	if err := s.checkPinned(shared.version.Value, r.relations); err != nil {
+		return nil, err
 	}
 	s.AdvanceReadPosition(shared.version.Value.At)
 	return shared.version.Retain(), nil

@@ -45,6 +45,12 @@ func (s *frame) run(ctx context.Context, p *prepared, args []row.Value) (*result
 			_ = r.Close()
 		}
 	}
+	// The rows may depend on a commit that is not durable yet. Outside a block, the statement's own commit waits for that before it succeeds.
+	if err == nil && len(r.columns) > 0 && s.inExplicitBlock && s.tx != nil && !s.inRoutine() {
+		if err = s.tx.AwaitSeen(ctx); err != nil {
+			_ = r.Close()
+		}
+	}
 	// A write works on the newest rows of its table, and its result or error may reveal them, as a duplicate key does.
 	if s.hasTriedWrites && (err != nil || revealsRows(p)) {
 		s.reader.NoteWriteOfNewestRows()

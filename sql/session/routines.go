@@ -93,7 +93,7 @@ func (s *Session) routineScope() *routineScope {
 // runWithRoutines runs a statement that may call functions and fire triggers, or is part of a routine.
 func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.Value) (r *result, err error) {
 	f := s.newFrame()
-	f.triggers = &triggerRunner{s: s}
+	f.triggers = &triggerRunner{s: s, statement: f}
 	// Stable functions must read the database as it was when their statement began. A statement in a routine may inherit such a snapshot from the
 	// routine. Any other statement takes its own, and releases it when it ends.
 	var own *route.Moment

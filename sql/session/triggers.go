@@ -121,8 +121,10 @@ func (r *relationTriggers) record(stored row.Row) row.Value {
 // and Conclude queues the statement-level ones. The queue runs at the end of the statement (triggerqueue.go). A deferred constraint trigger is
 // then set aside until the commit or SET CONSTRAINTS (deferredtriggers.go).
 type triggerRunner struct {
-	s    *Session
-	ectx *expr.Ctx
+	s *Session
+	// statement supplies ectx, so that stable trigger functions and conditions read the statement's snapshot.
+	statement *frame
+	ectx      *expr.Ctx
 	// replica is set if session_replication_role is replica.
 	replica bool
 	// events has an entry for each relation and kind of change (such as INSERT) in the statement, in the order in which Announce has added them.
@@ -267,7 +269,7 @@ func (f *triggerRunner) Announce(rel *catalog.Relation, event catalog.Event, ass
 		return err
 	}
 	if f.events == nil {
-		f.ectx, f.replica = f.s.expression(nil), f.s.isReplica()
+		f.ectx, f.replica = f.statement.expression(nil), f.s.isReplica()
 	}
 	on := &triggerEvent{relationTriggers: all, number: len(f.events), event: event, assigned: assigned}
 	f.events = append(f.events, on)

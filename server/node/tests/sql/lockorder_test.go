@@ -63,3 +63,33 @@ func TestLockHolderSeesThePreviousCommit(t *testing.T) {
 		}
 	}
 }
+
+// The second transaction builds on a commit that is not durable, and may yet fail. Its client must not learn the value before that is known.
+func TestResultWaitsForTheCommitThatItBuildsOn(t *testing.T) {
+	var isHeld atomic.Bool
+	disk := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		for isHeld.Load() && (op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData) {
+			time.Sleep(time.Millisecond)
+		}
+		return nil
+	}))
+	s := nodetest.StartWith(t, node.Config{Host: node.Host{FS: disk}})
+	first, second := s.Connect(t), s.Connect(t)
+	nodetest.Exec(t, first, "CREATE TABLE counter (id int PRIMARY KEY, n int)", "INSERT INTO counter VALUES (1, 0)", "BEGIN", "UPDATE counter SET n = 99")
+	isHeld.Store(true)
+	defer isHeld.Store(false)
+	committed := make(chan error, 1)
+	go func() {
+		_, err := first.Exec(t.Context(), "COMMIT")
+		committed <- err
+	}()
+	const update = "UPDATE counter SET n = n + 1 WHERE id = 1"
+	nodetest.Exec(t, second, "BEGIN", update, "SET statement_timeout = 200", "SAVEPOINT s")
+	nodetest.Refused(t, second, update+" RETURNING n", "57014")
+	nodetest.Exec(t, second, "ROLLBACK TO s")
+	nodetest.Refused(t, second, "SELECT n FROM counter WHERE id = 1", "57014")
+	isHeld.Store(false)
+	fixture.MustSucceed(t, <-committed)
+	nodetest.Exec(t, second, "ROLLBACK TO s", "RESET statement_timeout")
+	nodetest.Expect(t, second, "SELECT n FROM counter WHERE id = 1", "100")
+}
