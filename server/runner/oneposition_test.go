@@ -101,3 +101,26 @@ func TestStableFunctionOfACursorReadsNoReplacedView(t *testing.T) {
 	nodetest.Exec(t, other, "UPDATE t SET n = 2", "DROP MATERIALIZED VIEW total", "CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM t")
 	fails(t, c, "FETCH ALL z", "40001")
 }
+
+// Another session commits between the two calls, while the first is waiting for its advisory lock.
+func TestStableFunctionsOfOneStatementAgree(t *testing.T) {
+	for _, statement := range []string{
+		"CALL store(read_and_wait(), read())",
+		"DO $$DECLARE pair int[]; BEGIN pair := ARRAY[read_and_wait(), read()]; CALL store(pair[1], pair[2]); END$$",
+		"DO $$DECLARE a int; b int; BEGIN SELECT read_and_wait(), read() INTO a, b FROM locked FOR UPDATE; CALL store(a, b); END$$",
+	} {
+		t.Run(statement, func(t *testing.T) {
+			s := nodetest.Start(t)
+			c, holder := s.Connect(t), s.Connect(t)
+			nodetest.Exec(t, holder, "CREATE TABLE t (n int)", "INSERT INTO t VALUES (1)", "CREATE TABLE locked AS TABLE t", "CREATE TABLE pairs (a int, b int)",
+				"CREATE FUNCTION read() RETURNS int STABLE LANGUAGE plpgsql AS $$BEGIN RETURN (SELECT n FROM t); END$$",
+				"CREATE FUNCTION read_and_wait() RETURNS int STABLE LANGUAGE plpgsql AS $$DECLARE n int := read(); BEGIN PERFORM pg_advisory_lock(1); RETURN n; END$$",
+				"CREATE PROCEDURE store(int, int) LANGUAGE plpgsql AS $$BEGIN COMMIT; INSERT INTO pairs VALUES ($1, $2 + 10 * read()); END$$", "SELECT pg_advisory_lock(1)")
+			done := background(c, statement)
+			nodetest.Eventually(t, holder, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+			nodetest.Exec(t, holder, "UPDATE t SET n = 2", "SELECT pg_advisory_unlock(1)")
+			fixture.MustSucceed(t, <-done)
+			answers(t, c, "TABLE pairs", "1|21")
+		})
+	}
+}

@@ -91,7 +91,7 @@ func (f *frame) prepare(st *parse.Statement, vars *Variables) (c *compiled, err 
 	if len(c.Columns()) > 0 {
 		c.typ = c.Columns()[0].Type
 	}
-	if e := plan.SoleExpression(c.Plan()); e != nil {
+	if e := plan.SoleExpression(c.Plan()); e != nil && !f.needsSnapshot(e) {
 		c.effects = plan.Volatile(e)
 		e = expr.Fold(e)
 		c.integer = compileInteger(e)
@@ -103,6 +103,20 @@ func (f *frame) prepare(st *parse.Statement, vars *Variables) (c *compiled, err 
 		c.eval, err = expr.Compile(e)
 	}
 	return c, err
+}
+
+// needsSnapshot reports whether an expression must run as a query, so that a stable function in it sees nothing that happens during the
+// other calls. All expressions of a function that is not volatile share the snapshot of its caller anyway.
+func (f *frame) needsSnapshot(e expr.Expr) bool {
+	calls, hasStable := 0, false
+	expr.Walk(e, func(e expr.Expr) bool {
+		if call, ok := e.(*expr.Call); ok && call.Func.Routine != nil && !call.Func.Routine.Sealed {
+			calls++
+			hasStable = hasStable || call.Func.Volat != expr.Volatile
+		}
+		return true
+	})
+	return hasStable && calls > 1 && f.def.Volatility == "volatile"
 }
 
 // recordOf returns the type of a statement's rows.

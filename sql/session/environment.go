@@ -27,6 +27,8 @@ type environment struct {
 	// moment is the snapshot that stable functions read, or nil. allowsCommit is set if a called procedure may run COMMIT and ROLLBACK.
 	moment       *route.Moment
 	allowsCommit bool
+	// endArguments is set by CALL. It closes moment when the arguments are computed and the procedure begins.
+	endArguments func()
 	// shardsErr is set once the other shards have failed to report the status of their views. The same scan of a system catalog then does not
 	// ask them again.
 	shardsErr error

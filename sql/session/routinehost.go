@@ -74,6 +74,9 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 		// A STABLE or IMMUTABLE routine reads the snapshot of the statement that calls it.
 		callee.moment = h.moment
 	}
+	if r.Kind == catalog.Procedure && h.endArguments != nil {
+		h.endArguments()
+	}
 	if r.SecurityDefiner {
 		outer := s.routines.definer
 		s.actAs(r.OwnerID())

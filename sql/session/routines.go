@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -101,7 +102,7 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 		f.nested, f.moment = h.nested, h.moment
 	}
 	// p.calls.Stable says that the statement's text calls such a function. A write may also call one through a default or a trigger. A CALL
-	// shares no snapshot, because its procedure may commit.
+	// needs the snapshot for a shorter time, so callProcedure takes it.
 	_, modifies := p.plan.(plan.Modification)
 	_, isCall := p.plan.(*plan.Call)
 	if (p.calls.Stable || modifies || p.modifiesInWith) && !f.moment.Open() && !isCall {
@@ -127,19 +128,16 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	return r, err
 }
 
-// sharesMoment reports whether a statement's own queries read the snapshot of its stable functions. A locking read does not, because it
-// returns the newest rows. A write that names no such function does not either, because it may need no snapshot at all.
+// sharesMoment reports whether a statement's own queries read the snapshot of its stable functions. A write or a locking read that names no
+// such function does not, because it may need no snapshot at all.
 func sharesMoment(p *prepared) bool {
 	switch p.plan.(type) {
 	case *plan.Select:
-		if !p.modifiesInWith {
-			return p.plan.ReadOnly()
-		}
+		return p.calls.Stable || p.plan.ReadOnly() && !p.modifiesInWith
 	case plan.Modification, *plan.CreateRelation:
-	default:
-		return false
+		return p.calls.Stable
 	}
-	return p.calls.Stable
+	return false
 }
 
 // endRoutines frees the statement's trigger state, and closes own. That is the snapshot which the statement has taken for its stable functions,
@@ -159,6 +157,12 @@ func (s *frame) callProcedure(p *prepared, st *plan.Call, args []row.Value) (*re
 	// A procedure may commit outside a transaction block, or if a procedure that may commit calls it.
 	callerMayCommit := s.routines.caller != nil && s.routines.caller.mayCommit
 	env := &environment{s: s.Session, allowsCommit: !s.inBlock() || callerMayCommit}
+	// The snapshot serves only the arguments, because the procedure may end the transaction.
+	if p.calls.Stable {
+		env.moment = s.reader.NewMoment()
+	}
+	env.endArguments = sync.OnceFunc(env.moment.Close)
+	defer env.endArguments()
 	v, err := call(s.expressionIn(args, env), nil)
 	// Only a procedure with OUT or INOUT parameters has result columns, and it returns their values as one record.
 	if err != nil || st.Columns == nil {
