@@ -93,7 +93,9 @@ func (s *Frame) sharedSource(r *Route) *source {
 		return s.enclosing
 	}
 	at := s.moment.src.heapSnapshot.Position()
-	hasNewerRows := func(rel *catalog.Relation) bool { return rel.Kind != catalog.MaterializedView && at.Less(rel.RowsSince) }
+	hasNewerRows := func(rel *catalog.Relation) bool {
+		return rel.Kind != catalog.MaterializedView && at.Less(rel.RowsSince)
+	}
 	if slices.ContainsFunc(r.relations, hasNewerRows) {
 		return nil
 	}
