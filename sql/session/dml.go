@@ -363,13 +363,16 @@ func (s *frame) changeRows(ctx context.Context, p *prepared, c *compiledWrite, t
 	if !table.Keyed() {
 		return nil, errs.SQL(codes.FeatureNotSupported, "cannot change rows of append-only relation %q", table.Name)
 	}
-	n := int64(1) // The fast path, lockByKey, changes exactly one row.
-	key, now, err := s.lockByKey(ctx, p, c, w, args)
-	if now != nil {
-		if err = s.fireBeforeStatement(w, p.plan); err == nil {
-			err = each(key, now, now)
+	var n int64
+	locked, found, err := s.lockByKey(ctx, p, c, w, args)
+	if err != nil {
+		return nil, err
+	}
+	if found {
+		if err = s.fireBeforeStatement(w, p.plan); err == nil && locked.Row != nil {
+			n, err = 1, each(locked.Key, locked.Row, locked.Row)
 		}
-	} else if err == nil {
+	} else {
 		err = s.runWithRestarts(ctx, func() (err error) {
 			ret.discard()
 			if err := s.fireBeforeStatement(w, p.plan); err != nil {

@@ -203,6 +203,23 @@ type ReadState struct {
 // CurrentReadState returns the log's end and the number of own changes: a state that is no older than anything that the transaction has read.
 func (tx *Tx) CurrentReadState() ReadState { return ReadState{tx.seq.o.Log.End(), tx.Count()} }
 
+// ReadNewest returns the newest version of a row, or nil if there is none, without locking it. That version may not be durable yet, so it
+// must only be passed to LockSeen, together with the returned state.
+func (tx *Tx) ReadNewest(ctx context.Context, rel *catalog.Relation, key []byte) (row.Row, ReadState, error) {
+	v, err := tx.version(ctx, Resource{rel.ID, string(key)})
+	if err != nil {
+		return nil, ReadState{}, err
+	}
+	sight := tx.CurrentReadState()
+	tx.seq.mu.Lock()
+	if last := tx.seq.mu.lastAppend; last != nil && sight.At.Less(last.Position) && log.Failed(last) == nil {
+		sight.At = last.Position
+	}
+	tx.seq.mu.Unlock()
+	r, err := v.Row(rel)
+	return r, sight, err
+}
+
 // LockSeen locks a row that a statement has read earlier, and returns its newest version. The argument seen has the values that were read,
 // and sight says when they were read. Since then, a commit may have deleted the row or changed its primary key. LockSeen follows such
 // changes from key to key, and so never mistakes another row at the same key for this one. It fails with ErrChanged if it cannot tell where
