@@ -19,7 +19,7 @@ func (b *Batch) Retire(rel delta.RelationID) error {
 	return b.afterWrite(b.b.Set(metaKey(metaRetired, rel), b.pos.AppendBinary(nil), nil))
 }
 
-// RemoveRetired durably removes the relations that were retired at or before the Position through. It calls remove for each of them, with
+// RemoveRetired removes the relations that were retired at or before the Position through. It calls remove for each of them, with
 // a batch that changes no Position. remove must call Batch.Drop, and may delete further keys that belong to the relation.
 func (s *Store) RemoveRetired(through delta.Position, remove func(*Batch, delta.RelationID) error) error {
 	retired, err := s.listRetired(through)
@@ -40,9 +40,13 @@ func (s *Store) RemoveRetired(through delta.Position, remove func(*Batch, delta.
 	if err := b.Commit(); err != nil {
 		return err
 	}
-	// Pebble frees the relations' files only after the deletions have been flushed.
-	return s.Flush()
+	s.removals.Add(1)
+	return nil
 }
+
+// Removals counts the calls of RemoveRetired that have removed a relation. Pebble frees its files at the next Flush, provided
+// that the snapshots from before the call are closed by then.
+func (s *Store) Removals() uint64 { return s.removals.Load() }
 
 func (s *Store) listRetired(through delta.Position) (retired []delta.RelationID, _ error) {
 	err := s.eachRelationPosition(metaRetired, func(rel delta.RelationID, at delta.Position) {

@@ -93,7 +93,8 @@ type Store struct {
 	gaps      gaps      // the ranges of deleted keys that scans jump over
 	undoFiles undoFiles // the files that hold large blocks of undo records outside Pebble
 
-	writing atomic.Bool // set while a batch from Begin is open
+	writing  atomic.Bool   // set while a batch from Begin is open
+	removals atomic.Uint64 // see Removals
 	// committedPosition is the Position of the last batch in Pebble, so that a snapshot need not read it. It is nil during a commit, and before the
 	// first commit.
 	committedPosition atomic.Pointer[delta.Position]

@@ -138,6 +138,8 @@ type reclaimableSpace struct {
 	// retired is the value of columnar.Store.Retired just before the newest snapshot of the database was taken. That value counts the flushes
 	// that have dropped expired rows. The files that a later such flush replaces stay on disk while the snapshot is open.
 	retired uint64
+	// removals is likewise the value of countRemovals.
+	removals uint64
 	// undo is the end of the last tick that may have written undo records. It is reset to zero by the first tick after those records have
 	// become obsolete. The stores remove obsolete undo records only as part of a write.
 	undo log.Position
@@ -146,6 +148,11 @@ type reclaimableSpace struct {
 // noteReclaimable updates c.reclaimable for the tick t. It must be called before the tick's snapshot of the database is taken.
 func (c *source) noteReclaimable(t *tick.Tick) {
 	c.reclaimable.retired = c.o.Columnar.Retired()
+	// This tick replaces the snapshot that still has the rows of dropped relations, so the flush of a checkpoint can then free their files.
+	if removals := c.countRemovals(); removals != c.reclaimable.removals {
+		c.reclaimable.removals = removals
+		c.checkpoints.isWanted = true
+	}
 	// A tick that has changes of tables or streams, in any of these forms, may write undo records.
 	if len(t.Edits)+len(t.Large)+len(t.Streams) > 0 || t.Parts != nil || t.Deferred != nil {
 		c.reclaimable.undo = t.To
@@ -154,11 +161,14 @@ func (c *source) noteReclaimable(t *tick.Tick) {
 	}
 }
 
+// countRemovals counts how often the heaps have removed dropped relations.
+func (c *source) countRemovals() uint64 { return c.o.Tables.Removals() + c.o.Views.Removals() }
+
 func (c *source) hasObsoleteUndo() bool {
 	return !c.reclaimable.undo.IsZero() && !c.o.Tables.UndoFloor().Less(c.reclaimable.undo)
 }
 
 // hasReclaimableSpace reports whether a tick without rows would free disk space.
 func (c *source) hasReclaimableSpace() bool {
-	return c.reclaimable.retired != c.o.Columnar.Retired() || c.hasObsoleteUndo()
+	return c.reclaimable.retired != c.o.Columnar.Retired() || c.reclaimable.removals != c.countRemovals() || c.hasObsoleteUndo()
 }
