@@ -243,6 +243,20 @@ func TestCancelEndsTheWaitForADeclaredRelation(t *testing.T) {
 	answers(t, latest(t, h.Server), "SELECT sum(id) FROM big", "55")
 }
 
+// Each backfill ends within the timeout, but both together do not.
+func TestBackfillsOfOneCommitShareItsTimeout(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	table(t, c, 1)
+	first, openFirst := gate(t, 1)
+	second, openSecond := gate(t, 1)
+	nodetest.Exec(t, c, "SET statement_timeout = '1 s'")
+	time.AfterFunc(700*time.Millisecond, openFirst)
+	time.AfterFunc(1400*time.Millisecond, openSecond)
+	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW a AS SELECT id FROM t WHERE "+first+"; CREATE MATERIALIZED VIEW b AS SELECT id FROM t WHERE "+second, "57014")
+	nodetest.Exec(t, c, "RESET statement_timeout")
+	nodetest.Expect(t, c, "SELECT count(*) FROM pg_matviews", "0")
+}
+
 func TestExpirationOfRejectedRecordsHoldsUpNobody(t *testing.T) {
 	h := startHeldBackground(t, node.Config{})
 	h.createTopic(t)

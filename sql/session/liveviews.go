@@ -89,7 +89,7 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 		}
 		old := findPredecessor(committed, rel)
 		// The backfill is registered as a running statement, so that the client can cancel it and statement_timeout applies.
-		watched, done := s.beginActivity(ctx, s.activity().Query)
+		watched, done := s.resumeActivity(ctx)
 		toFill, err := []*catalog.Relation{rel}, error(nil)
 		if rel.Staged() { // The view merges partial results of the shards. Only those partial results are computed here.
 			toFill = snap.PartsOf(rel)
@@ -131,7 +131,7 @@ func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalo
 
 // stageIndexes builds the new indexes of a transaction before its commit. It registers a running statement, so that the client can cancel it.
 func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (schemachange.StagedIndexes, error) {
-	watched, done := s.beginActivity(ctx, s.activity().Query)
+	watched, done := s.resumeActivity(ctx)
 	defer done()
 	indexes, err := s.changer.StageIndexes(watched, defined)
 	return indexes, s.clientError(watched, err)

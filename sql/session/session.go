@@ -78,6 +78,8 @@ type Session struct {
 	cursors        map[string]*cursor
 	sequenceValues sequenceValues
 
+	// timeSpent is how much of its statement_timeout the last statement has used.
+	timeSpent    time.Duration
 	copyProgress atomic.Pointer[copyProgress] // the running COPY FROM, or nil
 	running      struct {
 		sync.Mutex
@@ -203,68 +205,6 @@ func (s *Session) Close() error {
 	return s.dropTemporary()
 }
 
-// interrupt cancels the running statement, if there is one, with err as the cause.
-func (s *Session) interrupt(err error) {
-	s.running.Lock()
-	defer s.running.Unlock()
-	if s.running.cancel != nil {
-		s.running.cancel(err)
-	}
-}
-
-// beginActivity registers a running statement, and returns its context, which Cancel and statement_timeout end. It also shows the statement in
-// pg_stat_activity. The caller must call the returned function when the statement ends.
-func (s *Session) beginActivity(ctx context.Context, query string) (context.Context, func()) {
-	return s.beginActivityWithTimeout(ctx, query, s.parsedSettings().statementTimeout)
-}
-
-// beginActivityWithTimeout is beginActivity with an explicit timeout. Zero means no timeout.
-func (s *Session) beginActivityWithTimeout(ctx context.Context, query string, timeout time.Duration) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := func() bool { return true }
-	if timeout > 0 {
-		t := time.AfterFunc(timeout, func() { cancel(errs.SQL(codes.QueryCanceled, "canceling statement due to statement timeout")) })
-		stop = t.Stop
-	}
-	s.running.Lock()
-	s.running.cancel, s.running.ctx = cancel, ctx
-	a := &s.running.activity
-	a.Application = s.parsedSettings().application
-	a.State, a.Query, a.QueryStarted = "active", query, s.db.o.Clock.Now()
-	if s.tx == nil {
-		a.TxStarted = a.QueryStarted
-	}
-	s.running.Unlock()
-	s.lockOwner.SetWorking(true)
-	return ctx, func() {
-		stop()
-		s.lockOwner.SetWorking(false)
-		s.running.Lock()
-		s.running.cancel, s.running.ctx = nil, nil
-		switch a := &s.running.activity; {
-		case s.failed:
-			a.State = "idle in transaction (aborted)"
-		case s.inExplicitBlock:
-			a.State, a.TxStarted = "idle in transaction", s.txStart
-		default:
-			a.State, a.TxStarted = "idle", time.Time{}
-		}
-		s.running.Unlock()
-		cancel(nil)
-	}
-}
-
-func (s *Session) activity() pgcatalog.Activity {
-	s.running.Lock()
-	defer s.running.Unlock()
-	a := s.running.activity
-	a.PID, a.Remote, a.Started, a.Database = s.pid, s.remote, s.started, s.database
-	if c := s.copyProgress.Load(); c != nil {
-		a.Copy = &pgcatalog.Copy{Relation: c.relation, Rows: c.rows.Load(), Bytes: c.bytes.Load()}
-	}
-	return a
-}
-
 // snapshot returns the catalog that the next statement sees. That is the catalog with the transaction's uncommitted DDL, if there is any. A
 // session that is fixed to one state of the database (route.Reader.Fix) sees the catalog of that state. Any other session sees the newest
 // committed catalog with its own temporary objects.
@@ -346,11 +286,11 @@ func (s *Session) commit(ctx context.Context) error {
 		return err
 	}
 	// An implicit commit runs after its statement has ended. If it may wait, it is registered as a running statement again, so that the
-	// client can cancel it.
+	// client can cancel it. The append gets a whole statement_timeout, because interrupting it may leave its outcome unknown.
 	watched := ctx
 	if s.commitNeedsActivity(tx) {
 		var done func()
-		watched, done = s.beginActivity(ctx, s.activity().Query)
+		watched, done = s.beginActivityWithTimeout(ctx, s.activity().Query, s.parsedSettings().statementTimeout)
 		defer done()
 	}
 	undo, err := s.commitRoles(watched)
@@ -381,7 +321,7 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	if len(awaited) > 0 && !s.isStatementRunning() {
 		var done func()
-		watched, done = s.beginActivity(ctx, s.activity().Query)
+		watched, done = s.resumeActivity(ctx)
 		defer done()
 	}
 	defer s.awaitStages(watched, defined, pos)
