@@ -227,6 +227,12 @@ func TestProducerOfADeclaredRelationHoldsUpNobody(t *testing.T) {
 	}
 }
 
+func TestTableThatItsCommitFillsFallsBehind(t *testing.T) {
+	h := startHeldBackground(t, node.Config{Spill: node.Spill{Commit: 50}})
+	h.hold(t, "CREATE TABLE big AS SELECT generate_series(1, 100) AS id", "TABLE big")()
+	answers(t, h.c, "SELECT sum(id) FROM big", "5050")
+}
+
 func TestCancelEndsTheWaitForADeclaredRelation(t *testing.T) {
 	h := startHeldBackground(t, node.Config{})
 	h.createTopic(t)

@@ -81,7 +81,10 @@ func (a *Applier) isSlow(e *log.Entry) bool {
 // countHeapRows returns how many records of an append go to tables and keyed streams.
 func (a *Applier) countHeapRows(e *log.Entry) int64 {
 	return sumRecords(e, func(topic log.TopicID) int64 {
-		if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && rel.AsTable().Kind == catalog.Table {
+		rel, isKnown := a.o.Catalog.Current().ByTopic(topic)
+		// A SQL commit may fill a table that it creates itself.
+		mayBeNewTable := !isKnown && e.Txn != 0
+		if mayBeNewTable || isKnown && rel.AsTable().Kind == catalog.Table {
 			return 1
 		}
 		return 0
