@@ -199,7 +199,7 @@ func parseFloat(s string, bits int, name string) (Value, error) {
 	switch {
 	case t == "", strings.ContainsRune(t, '_'):
 		return Null, syntaxError(name, s)
-	case equalFold(t, "nan"):
+	case equalFold(t, "nan"), equalFold(t, "-nan"), equalFold(t, "+nan"): // C's printf writes a NaN with its sign.
 		return NewFloat(math.NaN()), nil
 	}
 	x, err := strconv.ParseFloat(t, bits)
