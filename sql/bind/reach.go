@@ -32,6 +32,8 @@ type Reach struct {
 	Functions, Types map[[2]string]bool
 	// Catches says that a body has an exception handler, and so can tell which labels an enum lacks.
 	Catches bool
+	// ReadsZone says that a body names a type with a time zone, or calls a function that brings one in.
+	ReadsZone bool
 	// Need is the cluster level at which every member can run these routines, and Corrections is the level at which all members compute the
 	// same results with them.
 	Need, Corrections Need
@@ -298,6 +300,7 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 				continue
 			}
 			x.builtins[r] = append(x.builtins[r], f)
+			x.ReadsZone = x.ReadsZone || f.IntroducesZone()
 			if !f.Repeatable() {
 				x.refuse(r, "calls %s()", name)
 			}
@@ -362,6 +365,7 @@ func (x *Reach) addTypeName(r *catalog.Routine, n *pg.TypeName) {
 
 func (x *Reach) addType(r *catalog.Routine, ref catalog.TypeRef) {
 	t := x.in.ResolveType(ref)
+	x.ReadsZone = x.ReadsZone || expr.IsZoned(t.OID)
 	if named(t.OID) || named(row.ElementOf(t.OID)) {
 		x.refuse(r, "uses type %s, which reads the catalog", t)
 	}

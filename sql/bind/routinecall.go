@@ -143,8 +143,10 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	if o.Result == row.Trigger {
 		return nil, errs.SQL(codes.FeatureNotSupported, "trigger functions can only be called as triggers")
 	}
-	fn.Seals = a.seals(a.reach(o.in, o.Routine))
+	reach := a.reach(o.in, o.Routine)
+	fn.Seals = a.seals(reach)
 	c.f = funcOf(fn)
+	c.f.Routine.ReadsZone = reach.ReadsZone
 	if o.Kind == catalog.Aggregate {
 		if err := o.aggregate(c.f, fn, typesOfExprs(c.args)); err != nil {
 			return nil, err

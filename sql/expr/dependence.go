@@ -1,24 +1,35 @@
 package expr
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 )
 
+// scalarOf returns the type of an array's elements, or else the type itself.
+func scalarOf(oid row.OID) row.OID { return cmp.Or(row.ElementOf(oid), oid) }
+
+// IsZoned reports whether a type is timestamptz, timetz, or an array of one of them.
+func IsZoned(oid row.OID) bool {
+	return scalarOf(oid) == row.TimestampTZ || scalarOf(oid) == row.TimeTZ
+}
+
 // hasZone reports whether values of a type are, or may contain, instants that are shown in the session's time zone.
-func hasZone(t row.Type) bool {
-	oid := t.OID
-	if row.IsArray(oid) {
-		oid = row.ElementOf(oid)
-	}
-	return oid == row.TimestampTZ || oid == row.TimeTZ || oid == row.Record
+func hasZone(t row.Type) bool { return IsZoned(t.OID) || scalarOf(t.OID) == row.Record }
+
+// IntroducesZone reports whether a built-in function may depend on the session's time zone even if no argument has a zoned type.
+func (f *Func) IntroducesZone() bool {
+	return f.readsZone || f.Volat == Stable && IsZoned(f.Ret) && !slices.ContainsFunc(f.Args, IsZoned)
 }
 
 // CallReadsZone reports whether the result of a function, aggregate or operator may depend on the session's time zone.
 func CallReadsZone(f *Func, args []Expr, result row.Type) bool {
 	switch {
+	case f.readsZone, f.Routine != nil && f.Routine.ReadsZone:
+		return true
 	case len(args) == 0, f.Name == "date_trunc" && len(args) == 3:
 		return false
 	case f.Name == "age" && len(args) == 1: // counts from today
@@ -65,6 +76,44 @@ func ReadsZone(e Expr) bool {
 // ComparesZoned reports whether an operator compares an instant with a local time or a date.
 func ComparesZoned(op *Func) bool {
 	return op != nil && len(op.Args) == 2 && op.Args[0] != op.Args[1] && slices.Contains(op.Args, row.TimestampTZ)
+}
+
+// NeedsPresentOffset reports whether the top node of an expression gives a time of day the present offset of a zone whose offset has not
+// always been the same. Without a clock, the result is then wrong. local is the zone in which the expression is evaluated.
+func NeedsPresentOffset(e Expr, local *time.Location) bool {
+	switch e := e.(type) {
+	case *Cast:
+		return scalarOf(e.Arg.Type().OID) == row.Time && scalarOf(e.To.OID) == row.TimeTZ && hasChangedOffset(row.ZoneOf(local))
+	case *Call:
+		if e.Func != Lookup("timezone", row.Text, row.TimeTZ) {
+			return false
+		}
+		name, isConstant := e.Args[0].(*Const)
+		if !isConstant || name.Value.IsNull() {
+			return false
+		}
+		zone, err := zoneOf(name.Value)
+		return err == nil && hasChangedOffset(zone)
+	}
+	return false
+}
+
+// hasChangedOffset reports whether a zone's offset in a recent winter or summer differs from the one that a Ctx without a clock uses.
+func hasChangedOffset(zone row.Zone) bool {
+	withoutClock := zone.OffsetAt(InZone(nil).now().Int())
+	differsIn := func(month time.Month) bool {
+		return zone.OffsetAt(time.Date(2026, month, 15, 0, 0, 0, 0, time.UTC).UnixMicro()) != withoutClock
+	}
+	return differsIn(time.January) || differsIn(time.July)
+}
+
+// ReadsDateOrder reports whether the top node of an expression parses text as a date, by the order of day and month in DateStyle.
+func ReadsDateOrder(e Expr) bool {
+	c, isCast := e.(*Cast)
+	if !isCast || !isString(scalarOf(c.Arg.Type().OID)) {
+		return false
+	}
+	return slices.Contains([]row.OID{row.Date, row.Timestamp, row.TimestampTZ}, scalarOf(c.To.OID))
 }
 
 // ReadsSettings reports whether any part of an expression may depend on the session's time zone or on its styles of input and output.

@@ -66,6 +66,8 @@ type Func struct {
 	// exactFirst lets this overload be chosen only if the first argument has exactly its type.
 	exactFirst bool
 	inPostgres bool
+	// readsZone is set by the trait zoneReading.
+	readsZone bool
 }
 
 // Accumulator is the state of one aggregate over one group.

@@ -23,7 +23,7 @@ func pathDefs() []def {
 			o, args := pathOptions{zoned: suffix != ""}, suffix+"(jsonb,jsonpath"+optional+")"
 			var t traits
 			if o.zoned {
-				t |= stable
+				t |= stable | zoneReading
 			}
 			if !strings.HasSuffix(optional, "bool") {
 				t |= defaulted

@@ -20,6 +20,8 @@ const (
 	// defaulted marks a form with fewer arguments of a PostgreSQL function whose last arguments have defaults: it can be
 	// called but is not listed.
 	defaulted
+	// zoneReading marks a function that depends on the session's time zone, although its types and volatility do not show that.
+	zoneReading
 )
 
 // def is one entry of the registry: "name(argument types) result type", its traits, and what computes it, one of
@@ -163,7 +165,7 @@ func (d *def) parse() *Func {
 	if !ok {
 		panic("expr: bad signature " + d.sig)
 	}
-	f := &Func{Name: name, Ret: signatureType(ret), Strict: d.traits&nullable == 0}
+	f := &Func{Name: name, Ret: signatureType(ret), Strict: d.traits&nullable == 0, readsZone: d.traits&zoneReading != 0}
 	switch {
 	case d.traits&volatile != 0:
 		f.Volat = Volatile

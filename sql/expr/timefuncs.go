@@ -46,7 +46,7 @@ var dateTime = []def{
 	{"clock_timestamp() timestamptz", volatile, clockTime},
 	{"timeofday() text", volatile, timeOfDay},
 	{"age(timestamp,timestamp) interval", 0, age},
-	{"age(timestamptz,timestamptz) interval", 0, zonedAge},
+	{"age(timestamptz,timestamptz) interval", zoneReading, zonedAge},
 	{"age(timestamp) interval", stable, func(c *Ctx, a []row.Value) (row.Value, error) { return age(c.today(), a[0]) }},
 	{"age(timestamptz) interval", stable, func(c *Ctx, a []row.Value) (row.Value, error) {
 		return age(c.today(), zonedToLocal(a[0], c.location()))

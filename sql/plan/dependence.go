@@ -2,6 +2,7 @@ package plan
 
 import (
 	"slices"
+	"time"
 
 	"github.com/miracledb/miracledb/sql/expr"
 )
@@ -34,6 +35,18 @@ func (c WindowCall) readsZone() bool {
 		}
 	}
 	return expr.CallReadsZone(c.Func, c.Args, c.Typ)
+}
+
+// NeedsPresentOffset reports whether a query, evaluated in a zone, has an expression for which expr.NeedsPresentOffset holds.
+func NeedsPresentOffset(q Node, zone *time.Location) (needs bool) {
+	WalkAll(q, func(e expr.Expr, _ int) { needs = needs || expr.NeedsPresentOffset(e, zone) })
+	return needs
+}
+
+// ReadsDateOrder reports whether a query parses text as a date, by the order of day and month in DateStyle.
+func ReadsDateOrder(q Node) (reads bool) {
+	WalkAll(q, func(e expr.Expr, _ int) { reads = reads || expr.ReadsDateOrder(e) })
+	return reads
 }
 
 // SessionNeed names a part of a query that only a session can evaluate, or returns "".

@@ -141,7 +141,12 @@ func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
 	if err != nil {
 		return err
 	}
-	if view.TimeZone = bind.ZoneOfView(zone); view.TimeZone == "" {
+	if plan.NeedsPresentOffset(q, zone) {
+		return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot convert a time of day to a zone whose offset depends on the date", view.Name).
+			WithHint("Convert a timestamp instead, or give a fixed offset, as in AT TIME ZONE interval '9 hours'.")
+	}
+	view.TimeZone = bind.ZoneOfView(zone)
+	if view.TimeZone == "" {
 		return nil
 	}
 	if view.Options == nil {
