@@ -247,6 +247,21 @@ func TestCopyIntoAViewWithATrigger(t *testing.T) {
 	nodetest.Expect(t, c, "TABLE t ORDER BY id", "1|A\n2|\n100|BEFORE\n103|AFTER")
 }
 
+func TestStableFunctionsDoNotSeeTheRowsOfTheirCopy(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, by_default bigint, by_trigger bigint)",
+		"CREATE FUNCTION n() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM t'", "ALTER TABLE t ALTER by_default SET DEFAULT n()",
+		"CREATE FUNCTION note() RETURNS trigger STABLE LANGUAGE plpgsql AS $$BEGIN NEW.by_trigger := (SELECT count(*) FROM t); RETURN NEW; END$$",
+		"CREATE TRIGGER note BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION note()", "BEGIN")
+	for _, rows := range []string{"1\n2\n", "3\n4\n"} {
+		if _, err := c.PgConn().CopyFrom(t.Context(), strings.NewReader(rows), "COPY t (id) FROM STDIN"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	nodetest.Expect(t, c, "TABLE t ORDER BY id", "1|0|0\n2|0|0\n3|2|2\n4|2|2")
+}
+
 func TestValuesOfAWriteKeepToTheMemoryBudget(t *testing.T) {
 	t.Parallel()
 	c := nodetest.StartWith(t, node.Config{Data: t.TempDir(), Memory: 256 << 20}).Connect(t)

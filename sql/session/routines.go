@@ -104,6 +104,9 @@ func (s *Session) runWithRoutines(ctx context.Context, p *prepared, args []row.V
 	// p.calls.Stable says that the statement's text calls such a function. A write may also call one through a default or a trigger. A CALL
 	// needs the snapshot for a shorter time, so callProcedure takes it.
 	_, modifies := p.plan.(plan.Modification)
+	if c, isCopy := p.plan.(*plan.Copy); isCopy {
+		modifies = c.From
+	}
 	_, isCall := p.plan.(*plan.Call)
 	if (p.calls.Stable || modifies || p.modifiesInWith) && !f.moment.Open() && !isCall {
 		f.moment = s.reader.NewMoment()
