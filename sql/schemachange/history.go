@@ -81,7 +81,7 @@ func (d *definer) warnOfExpiredRows(view, in *catalog.Relation) {
 
 func (d *definer) losesHistory(view, in *catalog.Relation) *errs.Error {
 	keeps := "what expires from"
-	if in.Kind == catalog.Table {
+	if !in.Expires() {
 		keeps = "earlier rows of"
 	}
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "this would compute materialized view %q again, which keeps %s %q", view.Name, keeps, in.Name).
