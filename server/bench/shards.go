@@ -60,6 +60,11 @@ func startShards(ctx context.Context, dir, broker string, shards ...string) (*sh
 			return nil, err
 		}
 		set.nodes = append(set.nodes, s)
+		// A writer keeps its role when other nodes join, so this wait makes the first node the writer in every run.
+		if err := until(ctx, "a writer", func() bool { return set.findWriter(ctx) != nil }); err != nil {
+			set.close()
+			return nil, err
+		}
 	}
 	return set, nil
 }

@@ -90,10 +90,14 @@ func killBeside(t *testing.T, s *server, conn *pgx.Conn) (revive func()) {
 		_, err := s.start(t.Context())
 		must(t, err)
 		worker := regexp.MustCompile(regexp.QuoteMeta(s.flags[slices.Index(s.flags, "--cluster")+1]) + " ")
-		must(t, until(t.Context(), "the restarted worker", func() bool {
-			plan, _ := answerRows(t.Context(), conn, "EXPLAIN ANALYZE SELECT count(*) FROM partsupp")
+		var plan [][]string
+		answers := func() bool {
+			plan, err = answerRows(t.Context(), conn, "EXPLAIN ANALYZE SELECT count(*) FROM partsupp")
 			return slices.ContainsFunc(plan, func(r []string) bool { return worker.MatchString(r[0]) })
-		}))
+		}
+		if timeout := until(t.Context(), "the restarted worker", answers); timeout != nil {
+			t.Fatalf("%v\nthe last plan: %v, %v\nthe worker %s printed:\n%s", timeout, plan, err, worker, s.output.String())
+		}
 	}
 }
 
