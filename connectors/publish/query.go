@@ -49,7 +49,8 @@ func newRowQuery(r *schemachange.Records) (q *rowQuery, err error) {
 // evaluate returns the published rows for a stored row of the source. They last until the next call.
 func (q *rowQuery) evaluate(ctx context.Context, input row.Row) ([]row.Row, error) {
 	q.input, q.rows = input, q.rows[:0]
-	env := expr.InZone(time.UTC).WithMaxValue(maxExpansion)
+	// The present time decides which offset a timetz gets in a named zone.
+	env := expr.At(time.Now(), time.UTC).WithMaxValue(maxExpansion)
 	var err error
 	if q.view != nil {
 		err = q.runView(ctx, env)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -172,9 +171,6 @@ var bySettings = []string{"age", "array_to_json", "array_to_string", "concat", "
 func notImmutable(q plan.Node) (reason string) {
 	if what := plan.SessionNeed(q); what != "" {
 		return what + " needs a session"
-	}
-	if plan.NeedsPresentOffset(q, time.UTC) {
-		return "the offset of a time of day in a named zone depends on the present date"
 	}
 	plan.WalkAll(q, func(e expr.Expr, _ int) {
 		c, ok := e.(*expr.Call)
