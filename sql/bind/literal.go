@@ -1,7 +1,6 @@
 package bind
 
 import (
-	"slices"
 	"strconv"
 	"time"
 
@@ -90,7 +89,7 @@ func (b *Binder) Respell(n *pg.Node) {
 
 // ZoneOfView returns catalog.Relation.TimeZone for a zone.
 func ZoneOfView(zone *time.Location) string {
-	if slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "Etc/GMT"}, zone.String()) {
+	if expr.IsUTC(zone) {
 		return ""
 	}
 	return zone.String()

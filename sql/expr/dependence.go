@@ -20,15 +20,20 @@ func IsZoned(oid row.OID) bool {
 // hasZone reports whether values of a type are, or may contain, instants that are shown in the session's time zone.
 func hasZone(t row.Type) bool { return IsZoned(t.OID) || scalarOf(t.OID) == row.Record }
 
-// IntroducesZone reports whether a built-in function may depend on the session's time zone even if no argument has a zoned type.
+// IntroducesZone reports whether a built-in function reads the session's time zone, or returns a zoned value, although no argument is zoned.
 func (f *Func) IntroducesZone() bool {
-	return f.readsZone || f.Volat == Stable && IsZoned(f.Ret) && !slices.ContainsFunc(f.Args, IsZoned)
+	return f.readsZone || IsZoned(f.Ret) && !slices.ContainsFunc(f.Args, IsZoned)
 }
 
 // CallReadsZone reports whether the result of a function, aggregate or operator may depend on the session's time zone.
 func CallReadsZone(f *Func, args []Expr, result row.Type) bool {
+	return f.Routine != nil && f.Routine.ReadsZone || signatureReadsZone(f, args, result)
+}
+
+// signatureReadsZone is CallReadsZone without regard to the body of a routine.
+func signatureReadsZone(f *Func, args []Expr, result row.Type) bool {
 	switch {
-	case f.readsZone, f.Routine != nil && f.Routine.ReadsZone:
+	case f.readsZone:
 		return true
 	case len(args) == 0, f.Name == "date_trunc" && len(args) == 3:
 		return false
@@ -78,8 +83,8 @@ func ComparesZoned(op *Func) bool {
 	return op != nil && len(op.Args) == 2 && op.Args[0] != op.Args[1] && slices.Contains(op.Args, row.TimestampTZ)
 }
 
-// NeedsPresentOffset reports whether the top node of an expression gives a time of day the present offset of a zone whose offset has not
-// always been the same. Without a clock, the result is then wrong. local is the zone in which the expression is evaluated.
+// NeedsPresentOffset reports whether the top node of an expression gives a time of day the present offset of a zone whose offset may
+// have changed. Without a clock, the result is then wrong. local is the zone in which the expression is evaluated.
 func NeedsPresentOffset(e Expr, local *time.Location) bool {
 	switch e := e.(type) {
 	case *Cast:
@@ -90,7 +95,7 @@ func NeedsPresentOffset(e Expr, local *time.Location) bool {
 		}
 		name, isConstant := e.Args[0].(*Const)
 		if !isConstant || name.Value.IsNull() {
-			return false
+			return !isConstant
 		}
 		zone, err := zoneOf(name.Value)
 		return err == nil && hasChangedOffset(zone)
@@ -117,10 +122,22 @@ func ReadsDateOrder(e Expr) bool {
 }
 
 // ReadsSettings reports whether any part of an expression may depend on the session's time zone or on its styles of input and output.
-func ReadsSettings(e Expr) (reads bool) {
+func ReadsSettings(e Expr) bool { return readsSettings(e, ReadsZone) }
+
+// ReadsSettingsInUTC is ReadsSettings for a session in UTC, in which the body of a routine has the same zone as without a session.
+func ReadsSettingsInUTC(e Expr) bool {
+	return readsSettings(e, func(e Expr) bool {
+		if c, isCall := e.(*Call); isCall {
+			return signatureReadsZone(c.Func, c.Args, c.Typ)
+		}
+		return ReadsZone(e)
+	})
+}
+
+func readsSettings(e Expr, readsZone func(Expr) bool) (reads bool) {
 	Walk(e, func(e Expr) bool {
 		c, isCast := e.(*Cast)
-		reads = reads || ReadsZone(e) || isCast && !foldableCast(c)
+		reads = reads || readsZone(e) || isCast && !foldableCast(c)
 		return !reads
 	})
 	return reads

@@ -2,6 +2,7 @@ package expr
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -35,6 +36,11 @@ func dateAsTimestamp(v row.Value) row.Value {
 		return row.NewTimestamp(row.EndTimestamp)
 	}
 	return row.NewTimestamp(v.Int() * microsPerDay)
+}
+
+// IsUTC reports whether a zone is UTC under one of its usual names. A nil zone is UTC.
+func IsUTC(zone *time.Location) bool {
+	return slices.Contains([]string{"UTC", "Etc/UTC", "GMT", "Etc/GMT"}, zone.String())
 }
 
 func (c *Ctx) location() *time.Location {

@@ -15,13 +15,15 @@ type IndexProgram struct {
 	ctx   *expr.Ctx
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
-	// local is set for an expression that a session may compute differently, because of its settings.
-	local []bool
+	// local is set for an expression that a session may compute differently, because of its settings. localInUTC is the same for a
+	// session in UTC.
+	local, localInUTC []bool
 }
 
 // Serves reports whether a query may use an index of the relation. Entries are computed with the default settings, whatever the query's are.
-func (p *IndexProgram) Serves(x *catalog.Index) bool {
-	local := func(place int) bool { return place < 0 && p.local[-1-place] }
+// inUTC reports whether the query's time zone is UTC, and is called only if that matters.
+func (p *IndexProgram) Serves(x *catalog.Index, inUTC func() bool) bool {
+	local := func(place int) bool { return place < 0 && p.local[-1-place] && (p.localInUTC[-1-place] || !inUTC()) }
 	return !local(x.Where) && !slices.ContainsFunc(x.Columns, local)
 }
 
@@ -30,6 +32,7 @@ func NewIndexProgram(r *catalog.Relation, exprs []expr.Expr) (*IndexProgram, err
 	p := &IndexProgram{Exprs: exprs, ctx: expr.ForDefinition(r), eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
 		p.local = append(p.local, expr.ReadsSettings(e))
+		p.localInUTC = append(p.localInUTC, expr.ReadsSettingsInUTC(e))
 		var err error
 		if p.eval[i], err = expr.Compile(e); err != nil {
 			return nil, err
