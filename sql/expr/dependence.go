@@ -94,8 +94,11 @@ func NeedsPresentOffset(e Expr, local *time.Location) bool {
 			return false
 		}
 		name, isConstant := e.Args[0].(*Const)
-		if !isConstant || name.Value.IsNull() {
-			return !isConstant
+		if !isConstant {
+			return true
+		}
+		if name.Value.IsNull() {
+			return false
 		}
 		zone, err := zoneOf(name.Value)
 		return err == nil && hasChangedOffset(zone)

@@ -1,8 +1,6 @@
 package expr
 
 import (
-	"cmp"
-
 	"github.com/miracledb/miracledb/internal/row"
 )
 
@@ -94,8 +92,8 @@ func foldableCast(c *Cast) bool {
 	if c.Arg.Type().HoldsRecords() || c.To.HoldsRecords() { // the fields may be of any type
 		return false
 	}
-	from := cmp.Or(row.ElementOf(c.Arg.Type().OID), c.Arg.Type().OID) // An array is cast element by element.
-	to := cmp.Or(row.ElementOf(c.To.OID), c.To.OID)
+	from := scalarOf(c.Arg.Type().OID) // An array is cast element by element.
+	to := scalarOf(c.To.OID)
 	switch from {
 	case row.Interval, row.Float4, row.Float8, row.Bytea: // written in the session's style
 		if isString(to) {
