@@ -64,6 +64,9 @@ func avroSchema(topic, name string, fields []field) string {
 		if f.isNoted() {
 			note = fmt.Sprintf(",%q:%s", avroColumnProperty, row.AppendJSONString(nil, f.column))
 		}
+		if f.isJSON {
+			note += fmt.Sprintf(",%q:true", schema.AvroJSONProperty)
+		}
 		texts[i] = fmt.Sprintf(`{"name":%q,"type":["null",%s],"default":null%s}`, f.name, typ, note)
 	}
 	return fmt.Sprintf(`{"type":"record","name":%q,"namespace":%q,"fields":[%s]}`, name, avroName(topic), strings.Join(texts, ","))

@@ -74,3 +74,17 @@ func TestTypesComeBack(t *testing.T) {
 		nodetest.Expect(t, c, "SELECT * FROM in_"+format+" ORDER BY id", nodetest.Text(t, c, "SELECT * FROM t ORDER BY id"))
 	}
 }
+
+// A column of the key stays a string, as it does in the record's key.
+func TestJSONComesBack(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, `CREATE TABLE t (k jsonb PRIMARY KEY, id int, j jsonb, j2 json, s text, as_text jsonb)`,
+		`INSERT INTO t VALUES ('1', 1, '{"a": [1]}', '{"b" :2}', '{}', '[1]'), ('2', 2, '"{}"', '""', '1', '"x"'), ('3', 3, 'null', NULL, NULL, NULL)`)
+	for _, format := range []string{"avro", "protobuf"} {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE TABLE in_%s (k jsonb, id int, j jsonb, j2 json, s jsonb, as_text text) WITH (append_only, format = '%[1]s');"+
+			"CREATE PUBLICATION as_%[1]s FOR TABLE t WITH (topic = in_%[1]s, format = '%[1]s')", format))
+		settle(t, c)
+		nodetest.Expect(t, c, "SELECT k, j, j IS NULL, j2, s, as_text FROM in_"+format+" ORDER BY id",
+			nodetest.Text(t, c, "SELECT to_jsonb(k::text), j, j IS NULL, j2, to_jsonb(s), as_text FROM t ORDER BY id"))
+	}
+}

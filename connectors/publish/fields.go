@@ -24,6 +24,8 @@ type field struct {
 	number int
 	// typ is the name of the field's type; in Avro, of its logical type if it has one. It is "" for a type that only the registry can compare.
 	typ string
+	// isJSON says that the schema marks the field's strings as JSON.
+	isJSON bool
 }
 
 // matches reports whether a reader treats two fields as the same: by number in Protobuf, and by name in Avro.

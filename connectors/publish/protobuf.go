@@ -89,6 +89,9 @@ func protobufSchema(topic, name string, fields []field) string {
 		if f.isNoted() {
 			note = fmt.Sprintf(" // column %q", f.column)
 		}
+		if f.isJSON {
+			body += schema.ProtobufJSONComment
+		}
 		body += fmt.Sprintf("  optional %s %s = %d;%s\n", typ, f.name, f.number, note)
 	}
 	return fmt.Sprintf("syntax = \"proto3\";\npackage %s;\n%smessage %s {\n%s}\n", avroName(topic), imports, name, body)

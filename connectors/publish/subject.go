@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -24,6 +25,8 @@ type subject struct {
 	registry *schemas.Store
 	// record is keyRecord or valueRecord.
 	topic, record string
+	// jsonColumns are the columns whose fields are marked as JSON.
+	jsonColumns []int
 }
 
 func (s subject) name() string { return s.topic + "-" + strings.ToLower(s.record) }
@@ -39,7 +42,7 @@ func (t *target) registerSchemas(ctx context.Context, l *language, topic string)
 	t.registering.Lock()
 	defer t.registering.Unlock()
 	register := func(record string, columns []int) (registered, error) {
-		s := subject{l, t.term.Schemas, topic, record}
+		s := subject{l, t.term.Schemas, topic, record, t.jsonColumns()}
 		r, err := s.register(ctx, t.records.Relation, columns)
 		if err != nil {
 			return r, fmt.Errorf("subject %s: %w", s.name(), err)
@@ -51,6 +54,18 @@ func (t *target) registerSchemas(ctx context.Context, l *language, topic string)
 		keys, err = register(keyRecord, t.records.Key)
 	}
 	return keys, values, err
+}
+
+// jsonColumns returns the json and jsonb columns that a reader is told to parse. The schemas of keys never change, and a key must be read
+// as the same column is in the value, so those columns are left out. A publication of an earlier release keeps its schemas.
+func (t *target) jsonColumns() []int {
+	if t.publication.Semantics < catalog.WatermarkSemantics {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(t.records.Value), func(i int) bool {
+		oid := t.records.Relation.Columns[i].Type.OID
+		return oid != row.JSON && oid != row.JSONB || slices.Contains(t.records.Key, i)
+	})
 }
 
 // register returns the schema for some columns of a relation, and registers it if it is new. Errors: Conflict, if the schema would change the
@@ -72,6 +87,9 @@ func (s subject) register(ctx context.Context, rel *catalog.Relation, columns []
 		}
 	}
 	fields := assignFields(h, rel, columns)
+	for n, i := range columns {
+		fields[n].isJSON = slices.Contains(s.jsonColumns, i)
+	}
 	if !slices.ContainsFunc(fields, field.isNoted) {
 		if r, err := s.find(ctx, fields); !errs.Is(err, errs.NotFound) {
 			return r, err
@@ -110,7 +128,7 @@ func (s subject) register(ctx context.Context, rel *catalog.Relation, columns []
 func withoutNotes(fields []field) []field {
 	fields = slices.Clone(fields)
 	for i := range fields {
-		fields[i].noted = false
+		fields[i].noted, fields[i].isJSON = false, false
 	}
 	return fields
 }

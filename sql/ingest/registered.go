@@ -165,13 +165,13 @@ func (r *schemaReaders) compile(x writerSchema, indexes []int32) (*mapping.Write
 		}
 	}
 	if x.Type == schema.Avro {
-		return r.mapper.Avro(x.Avro, avros), nil
+		return r.mapper.Avro(x.Avro, avros).WithJSON(x.JSONFields()), nil
 	}
 	message, err := x.Message(indexes)
 	if err != nil {
 		return nil, err
 	}
-	return r.mapper.Protobuf(message, files), nil
+	return r.mapper.Protobuf(message, files).WithJSON(x.JSONFields()), nil
 }
 
 // formatOf is the type of schema that a relation's values have, "" for JSON, which needs none.

@@ -123,7 +123,7 @@ func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
 	return s.newestSemantics()
 }
 
-// newestSemantics returns the newest rules for views that all members know.
+// newestSemantics returns the newest rules for views and publications that all members know.
 func (s *Changer) newestSemantics() catalog.Semantics {
 	switch {
 	case !s.db.upgraded():

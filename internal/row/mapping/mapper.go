@@ -154,6 +154,21 @@ type Writer struct {
 	top    *shape
 }
 
+// WithJSON declares that the strings in some fields of the outermost record are JSON, and returns w.
+func (w *Writer) WithJSON(names []string) *Writer {
+	for _, f := range w.top.fields {
+		if !slices.Contains(names, f.name) {
+			continue
+		}
+		for _, s := range append([]*shape{f.shape}, f.shape.branches...) {
+			if s.oid == row.Text {
+				s.logical = logical{meaning: jsonText, as: row.JSONB, standard: true}
+			}
+		}
+	}
+	return w
+}
+
 // Decode reads one payload.
 func (w *Writer) Decode(payload []byte) (Record, error) {
 	d, err := w.open(payload)

@@ -14,7 +14,7 @@ const maxJSON = 16 * limit.MiB
 
 // toJSON returns a datum as a value of a json or jsonb column.
 func (m *Mapper) toJSON(c *column, d *datum) (row.Value, error) {
-	isDeclaredJSON := d.meaning() == jsonText && (m.conventions || d.isJSON())
+	isDeclaredJSON := d.meaning() == jsonText && (d.shape.standard || m.conventions || d.isJSON())
 	holdsJSON := isDeclaredJSON || m.conventional(d)
 	if c.jsonStrings == "parse" || c.jsonStrings == "" && holdsJSON {
 		if s := text(d); s != "" {
