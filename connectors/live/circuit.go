@@ -128,7 +128,7 @@ type circuit struct {
 func buildCircuit(ctx context.Context, g *group, v *version.Version) (*circuit, error) {
 	c := &circuit{group: g, account: limit.Account{Pool: g.hub.o.Memory}, results: map[int64]*result{}, keySets: newKeySets(g)}
 	err := c.metered(ctx, nil, func(ctx context.Context) (err error) {
-		if c.program, err = ivm.Compile(ctx, g.joined, ivm.Options{Zone: g.plan.Zone, Semantics: catalog.StreamSemantics}); err != nil {
+		if c.program, err = ivm.Compile(ctx, g.joined, ivm.Options{Settings: g.plan.Settings, Semantics: catalog.StreamSemantics}); err != nil {
 			return err
 		}
 		if err := c.useDisk(); err != nil {

@@ -1,6 +1,7 @@
 package row
 
 import (
+	"cmp"
 	_ "embed"
 	"strconv"
 	"strings"
@@ -102,6 +103,9 @@ func ArrayOf(elem OID) OID {
 	}
 	return 0
 }
+
+// ScalarOf returns the type of an array's elements, or else the type itself.
+func ScalarOf(oid OID) OID { return cmp.Or(ElementOf(oid), oid) }
 
 // ElementOf returns the element type of an array or vector type; 0: it is neither.
 func ElementOf(oid OID) OID {

@@ -1,7 +1,6 @@
 package bind
 
 import (
-	"cmp"
 	"strings"
 
 	pg "github.com/pganalyze/pg_query_go/v6"
@@ -62,7 +61,7 @@ func indexLevels(names map[int]string) map[string]int {
 
 // NeedOfType returns what a column of a type, or of its arrays, needs.
 func NeedOfType(oid row.OID) Need {
-	oid = cmp.Or(row.ElementOf(oid), oid)
+	oid = row.ScalarOf(oid)
 	if level := typeLevels[oid]; level != 0 {
 		return Need{level, "the type " + expr.TypeName(oid)}
 	}

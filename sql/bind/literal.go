@@ -87,22 +87,14 @@ func (b *Binder) Respell(n *pg.Node) {
 	b.a.ascii.spell(n)
 }
 
-// ZoneOfView returns catalog.Relation.TimeZone for a zone.
-func ZoneOfView(zone *time.Location) string {
-	if expr.IsUTC(zone) {
-		return ""
-	}
-	return zone.String()
-}
-
-// Zone returns the name of the session's time zone. The plan then holds for that zone only.
-func (b *Binder) Zone() string {
+// Settings returns the session's settings. The plan then holds for them only.
+func (b *Binder) Settings() expr.Settings {
 	l := b.a.o.Literals
-	if l == nil || l.Session.Location == nil {
-		return "UTC"
+	if l == nil {
+		return expr.Settings{}
 	}
 	l.Used = true
-	return l.Session.Location.String()
+	return l.Session.Settings()
 }
 
 // WithTypedLiterals returns an expression with a cast behind each literal, so that it keeps its value when a column gets another type.

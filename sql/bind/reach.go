@@ -32,8 +32,8 @@ type Reach struct {
 	Functions, Types map[[2]string]bool
 	// Catches says that a body has an exception handler, and so can tell which labels an enum lacks.
 	Catches bool
-	// ReadsZone says that a body names a type with a time zone, or calls a function that brings one in.
-	ReadsZone bool
+	// Reads has the settings of every type that a body names, or that a function which it calls brings in.
+	Reads expr.SettingSet
 	// Need is the cluster level at which every member can run these routines, and Corrections is the level at which all members compute the
 	// same results with them.
 	Need, Corrections Need
@@ -285,7 +285,8 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 		x.add(r, x.in.Routine(id))
 		return
 	}
-	_, found := BuiltinType(names)
+	castTo, found := BuiltinType(names)
+	x.Reads |= expr.SettingsOfType(castTo)
 	mayBeBuiltin := len(names) == 1 || names[0] == "pg_catalog"
 	if !mayBeBuiltin && expr.InExtension(name) { // An extension's function is found in any schema that has no routine of its name.
 		mayBeBuiltin = len(x.in.Overloads(names[0], name)) == 0
@@ -300,7 +301,7 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 				continue
 			}
 			x.builtins[r] = append(x.builtins[r], f)
-			x.ReadsZone = x.ReadsZone || f.IntroducesZone()
+			x.Reads |= f.IntroducedSettings()
 			if !f.Repeatable() {
 				x.refuse(r, "calls %s()", name)
 			}
@@ -365,7 +366,7 @@ func (x *Reach) addTypeName(r *catalog.Routine, n *pg.TypeName) {
 
 func (x *Reach) addType(r *catalog.Routine, ref catalog.TypeRef) {
 	t := x.in.ResolveType(ref)
-	x.ReadsZone = x.ReadsZone || expr.IsZoned(t.OID)
+	x.Reads |= expr.SettingsOfType(t.OID)
 	if named(t.OID) || named(row.ElementOf(t.OID)) {
 		x.refuse(r, "uses type %s, which reads the catalog", t)
 	}

@@ -3,6 +3,7 @@ package bind
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
@@ -10,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -72,18 +74,22 @@ func (a *analyzer) unfilled(r *catalog.Relation) bool {
 	return !ok || !before.SameRows(r)
 }
 
-// inItsZone fails if running the query of a materialized view in this session could give other rows than the view has.
-func (a *analyzer) inItsZone(view *catalog.Relation, query plan.Node) error {
-	l, zone := a.o.Literals, cmp.Or(view.TimeZone, "UTC")
-	if l == nil {
-		return nil
+// conflictWith returns the value that a materialized view has for a setting, as a SET statement spells it, if running the view's query in
+// this session could give other values because of that setting. Otherwise it returns "". The styles of output do not count, because
+// drivers change them unasked.
+func (a *analyzer) conflictWith(view *catalog.Relation, query plan.Node) string {
+	l := a.o.Literals
+	if l == nil || !plan.SettingsRead(query).Has(expr.TimeZone|expr.DateOrder) {
+		return ""
 	}
 	l.Used = true
-	if ZoneOfView(l.Session.Location) == view.TimeZone || !plan.ReadsZone(query) {
-		return nil
+	switch conflicts := plan.ConflictingSettings(view, query, l.Session.Settings()); {
+	case conflicts.Has(expr.TimeZone):
+		return "TIME ZONE '" + cmp.Or(view.TimeZone, "UTC") + "'"
+	case conflicts.Has(expr.DateOrder):
+		return "DateStyle = " + strings.ToUpper(catalog.DateOrders[view.DateOrder()])
 	}
-	return errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed in time zone %q, and this transaction has changed it", view.Name, zone).
-		WithHint("Commit first, or SET LOCAL TIME ZONE to that zone.")
+	return ""
 }
 
 // expandView checks a view's query and gives it the view's column names.
@@ -115,8 +121,9 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 		return nil, parse.WithoutPosition(err)
 	}
 	if r.Kind == catalog.MaterializedView {
-		if err := a.inItsZone(r, n); err != nil {
-			return nil, err
+		if setting := a.conflictWith(r, n); setting != "" {
+			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed with %s, and this transaction has changed it", r.Name, setting).
+				WithHint("Commit first, or SET LOCAL %s.", setting)
 		}
 		n = optimize.WithPartials(n)
 		if r.Merged() {
@@ -141,12 +148,9 @@ func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer
 	if n, err = dist.MergedQuery(scan, optimize.WithPartials(n), a.o.Catalog); err != nil {
 		return nil, err
 	}
-	if l := a.o.Literals; l != nil && plan.ReadsZone(n) {
-		l.Used = true
-		if ZoneOfView(l.Session.Location) != r.TimeZone {
-			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is merged from its shards in time zone %q", r.Name, cmp.Or(r.TimeZone, "UTC")).
-				WithHint("SET TIME ZONE to that zone, or leave the expressions over the view's groups to the query.")
-		}
+	if setting := a.conflictWith(r, n); setting != "" {
+		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is merged from its shards with %s", r.Name, setting).
+			WithHint("SET %s, or leave the expressions over the view's groups to the query.", setting)
 	}
 	return a.named(dist.Padded(n, r), r)
 }

@@ -146,7 +146,7 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	reach := a.reach(o.in, o.Routine)
 	fn.Seals = a.seals(reach)
 	c.f = funcOf(fn)
-	c.f.Routine.ReadsZone = reach.ReadsZone
+	c.f.Routine.Reads = reach.Reads
 	if o.Kind == catalog.Aggregate {
 		if err := o.aggregate(c.f, fn, typesOfExprs(c.args)); err != nil {
 			return nil, err

@@ -312,7 +312,11 @@ func fromString(from row.OID, t row.Type) CastFunc {
 			return cast(ctx, list)
 		}
 	}
-	return func(ctx *Ctx, v row.Value) (row.Value, error) { return ctx.format().ParseText(t, v.Str()) }
+	parse := func(ctx *Ctx, v row.Value) (row.Value, error) { return ctx.format().ParseText(t, v.Str()) }
+	if row.ScalarOf(to) == row.TimeTZ {
+		return withPresentOffset(parse)
+	}
+	return parse
 }
 
 // regIn reads a reg* value: a number, or a name that the session's catalog knows.

@@ -35,7 +35,7 @@ func makeScalarCasts() map[castPair]CastFunc {
 		{row.TimestampTZ, row.Time}:      func(c *Ctx, v row.Value) (row.Value, error) { return timestampToTime(zonedToLocal(v, c.location())) },
 		{row.TimestampTZ, row.Timestamp}: func(c *Ctx, v row.Value) (row.Value, error) { return localOf(v, row.ZoneOf(c.location())) },
 		{row.TimestampTZ, row.TimeTZ}:    zonedToTimeTZ,
-		{row.Time, row.TimeTZ}:           timeToTimeTZ,
+		{row.Time, row.TimeTZ}:           withPresentOffset(timeToTimeTZ),
 		{row.TimeTZ, row.Time}:           pure(func(v row.Value) (row.Value, error) { return row.NewTime(v.Int()), nil }),
 		{row.Time, row.Interval}:         pure(func(v row.Value) (row.Value, error) { return row.NewInterval(0, 0, v.Int()), nil }),
 		{row.Interval, row.Time}:         pure(intervalToTime),

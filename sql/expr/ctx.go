@@ -54,15 +54,6 @@ func At(now time.Time, zone *time.Location) *Ctx {
 // ForDefinition returns the Ctx of a relation's checks, generated columns and index expressions, which a replay computes again.
 func ForDefinition(r *catalog.Relation) *Ctx { return &Ctx{missing: r.FirstMissing()} }
 
-// ForView makes c compute as a view with the given version of the rules does, and returns c. The corrections before
-// catalog.WatermarkSemantics apply to all views.
-func (c *Ctx) ForView(rules catalog.Semantics) *Ctx {
-	if rules < catalog.WatermarkSemantics {
-		c.missing = catalog.WatermarkSemantics
-	}
-	return c
-}
-
 // WithStyle sets how dates and intervals are read and written, and returns c.
 func (c *Ctx) WithStyle(dates row.DateOrder, style row.Style) *Ctx {
 	c.Dates, c.Style = dates, style

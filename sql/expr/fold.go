@@ -92,8 +92,8 @@ func foldableCast(c *Cast) bool {
 	if c.Arg.Type().HoldsRecords() || c.To.HoldsRecords() { // the fields may be of any type
 		return false
 	}
-	from := scalarOf(c.Arg.Type().OID) // An array is cast element by element.
-	to := scalarOf(c.To.OID)
+	from := row.ScalarOf(c.Arg.Type().OID) // An array is cast element by element.
+	to := row.ScalarOf(c.To.OID)
 	switch from {
 	case row.Interval, row.Float4, row.Float8, row.Bytea: // written in the session's style
 		if isString(to) {

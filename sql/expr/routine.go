@@ -14,8 +14,8 @@ type Routine struct {
 	StoredName string
 	// Sealed says that it computes from its arguments alone, and so can run without a session.
 	Sealed bool
-	// ReadsZone says that its body may depend on the time zone, whatever it is marked as.
-	ReadsZone bool
+	// Reads has the settings on which its body may depend, whatever it is marked as.
+	Reads SettingSet
 	// CallsVolatile says that its body may call a volatile routine, whatever it is marked as itself.
 	CallsVolatile bool
 	// Collation is that of the call's arguments, or "".

@@ -31,8 +31,8 @@ func zoneArguments(t *testing.T, f *Func, types []row.Type) (choices [][]argumen
 	return choices
 }
 
-// Views and indexes compute in UTC unless CallReadsZone objects, so it must know every function whose result differs between zones.
-func TestCallReadsZoneKnowsEveryFunctionThatDoes(t *testing.T) {
+// Views and indexes compute in UTC unless SettingsOfCall objects, so it must know every function whose result differs between zones.
+func TestSettingsOfCallKnowsEveryFunctionThatReadsTheZone(t *testing.T) {
 	berlin, err := Zone("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestCallReadsZoneKnowsEveryFunctionThatDoes(t *testing.T) {
 				for i, v := range values {
 					exprs = append(exprs, &Const{Value: v, Typ: types[i]})
 				}
-				if slices.ContainsFunc(values, row.Value.IsNull) || CallReadsZone(f, exprs, result) {
+				if slices.ContainsFunc(values, row.Value.IsNull) || SettingsOfCall(f, exprs, result).Has(TimeZone) {
 					continue
 				}
 				answerIn := func(zone *time.Location) string {

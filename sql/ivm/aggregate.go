@@ -127,7 +127,7 @@ func (g *aggregateCompiler) addOperator(a *op.Aggregate, set []int, label string
 	var operator processors.Operator = a
 	switch t := g.c.timed; {
 	case g.ofTier:
-		operator, err = t.tier.operator(a, g.in.appendOnly, t.zone)
+		operator, err = t.tier.operator(a, g.in.appendOnly, t.settings)
 	case g.c.derived.closesGroups(g.node):
 		operator, err = g.c.newClosingOperator(g.node, set, a)
 		label += onClose

@@ -53,7 +53,7 @@ func (c *compiler) compileExprs(exprs []expr.Expr, names []string, s *nodeOutput
 	p, err := vector.Compile(exprs, names, s.types)
 	if err == nil {
 		p.Meter = &c.timed.meter
-		p.InZone(c.timed.zone)
+		p.SetSettings(c.timed.settings)
 	}
 	return p, err
 }

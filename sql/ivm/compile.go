@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -197,7 +196,7 @@ func (c *compiler) values(n *plan.Values) (*nodeOutput, error) {
 	for _, r := range n.Rows {
 		vals := make(row.Row, len(r))
 		for i, e := range r {
-			v, err := constantOf(e, c.timed.zone)
+			v, err := constantOf(e, c.timed.settings)
 			if err != nil {
 				return nil, err
 			}
@@ -215,7 +214,7 @@ func (c *compiler) values(n *plan.Values) (*nodeOutput, error) {
 }
 
 // constantOf computes an expression without columns.
-func constantOf(e expr.Expr, zone *time.Location) (row.Value, error) {
+func constantOf(e expr.Expr, settings expr.Settings) (row.Value, error) {
 	fixed := true
 	expr.Walk(e, func(x expr.Expr) bool {
 		switch x.(type) {
@@ -231,7 +230,7 @@ func constantOf(e expr.Expr, zone *time.Location) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	return f(expr.InZone(zone).WithMaxValue(maxConstant), nil)
+	return f(settings.Ctx().WithMaxValue(maxConstant), nil)
 }
 
 func (c *compiler) filter(n *plan.Filter, need map[int]bool) (*nodeOutput, error) {

@@ -209,8 +209,8 @@ func (p *Program) Continues(old *Program, columns int) error {
 		return fmt.Errorf("its open windows have no stored row, and their events cannot be looked up again")
 	case is.shape == finalRows && len(p.timed.finalWatermarks.awaited) > 0 && !slices.ContainsFunc(is.keys, p.namesWindow):
 		return fmt.Errorf("no column names the window of a row, so closed and open rows cannot be told apart")
-	case is.shape != was.shape || p.Zone().String() != old.Zone().String() || !slices.Equal(is.describeKeys(p), was.describeKeys(old)):
-		return fmt.Errorf("the new query has other buckets or groups, or another time zone")
+	case is.shape != was.shape || p.Settings().Differences(old.Settings()) != 0 || !slices.Equal(is.describeKeys(p), was.describeKeys(old)):
+		return fmt.Errorf("the new query has other buckets or groups, or another time zone or order of dates")
 	}
 	for i := range columns {
 		if is.columns != nil && was.columns != nil && !slices.Equal(is.functions(i), was.functions(i)) {

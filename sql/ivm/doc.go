@@ -10,7 +10,7 @@
 // (date_trunc, time_bucket, extract...) are computed below the join, so that its state has hours and not instants. Operators get their keys
 // in a normal form, in which two values have the same bytes exactly if they are equal in PostgreSQL.
 //
-// A result may depend on two things besides the rows: the time zone, which is Options.Zone, and now(), which is the time of the log that the
+// A result may depend on two things besides the rows: the settings, which are Options.Settings, and now(), which is the time of the log that the
 // caller supplies with each tick (Moment). A query that calls any other function of the time or the session is recomputed with every tick.
 //
 // DESIGN.md describes how order, keys and event time pass through operators and views.

@@ -1,14 +1,11 @@
 package ivm
 
 import (
-	"cmp"
 	"context"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -29,7 +26,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 	}
 	// The operator's description must cover only the pattern, so a placeholder replaces the plan below it.
 	alone := n.WithInputs([]plan.Node{&plan.Values{Output: plan.Output{Cols: n.Input.Columns()}}})
-	numbered, zone := n.Uses(n.NumberColumn()), cmp.Or(c.timed.zone, time.UTC)
+	numbered, settings := n.Uses(n.NumberColumn()), c.timed.settings
 	// A partition keeps three values between calls (its carry): Start, Covered and Matches of the search's exec.MatchProgress. They stay NULL
 	// while all are zero, so that a partition without rows takes no memory.
 	return c.sequence(machineSpec{
@@ -47,7 +44,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 		eventLifetime: op.Never,
 		run: func(ctx context.Context, p *partition) (err error) {
 			progress := exec.MatchProgress{Start: int(p.carry[0].Int()), Covered: int(p.carry[1].Int()), Matches: p.carry[2].Int()}
-			env := expr.InZone(zone)
+			env := settings.Ctx()
 			// p.Drop is the number of leading rows that the search has finished, and p.Wake is the watermark after which it must be called again.
 			p.Drop, p.Wake, err = matcher.Continue(ctx, env, p.rows, &progress, p.watermark, p.emit)
 			// After a data error, the rows that the search has finished are dropped, one row is reported as a fault, and the search goes on.

@@ -151,7 +151,7 @@ func rangeOffset(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 	if b.Offset == nil || b.Offset.Type().OID != row.Interval {
 		return 0, 0, false
 	}
-	v, err := constantOf(b.Offset, nil)
+	v, err := constantOf(b.Offset, expr.Settings{})
 	if err != nil || v.IsNull() {
 		return 0, 0, false
 	}
@@ -266,7 +266,7 @@ func (m *windowMachine) compileOrder(order []plan.SortKey) (err error) {
 		m.order = append(m.order, orderKey{value, k.Expr.Type()})
 	}
 	if m.partitionWindow != nil {
-		m.window, err = compileMonotonic(m.partitionWindow, m.timed.zone)
+		m.window, err = compileMonotonic(m.partitionWindow, m.timed.settings)
 	}
 	return err
 }

@@ -24,7 +24,7 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	direct := make([]row.Value, len(c.Direct))
 	types := make([]row.Type, 0, len(c.Direct)+len(c.Args))
 	for i, d := range c.Direct {
-		v, err := constantOf(d, g.c.timed.zone)
+		v, err := constantOf(d, g.c.timed.settings)
 		if err != nil {
 			return err
 		}

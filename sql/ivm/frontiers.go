@@ -3,7 +3,6 @@ package ivm
 import (
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
@@ -51,11 +50,11 @@ func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err err
 	}
 	least := f.lowerBound
 	// Local times fall when daylight saving time ends, so the expression is replaced by one that never falls.
-	if least != nil && (c.zone != nil || anySubexpr(least, isLocalTime)) {
+	if least != nil && (c.settings.Zone != nil || anySubexpr(least, isLocalTime)) {
 		least, err = acrossClockChanges(least)
 	}
 	if least != nil && err == nil {
-		g.lowerBound, err = compileMonotonic(least, c.zone)
+		g.lowerBound, err = compileMonotonic(least, c.settings)
 	}
 	g.index = len(c.frontiers)
 	c.frontiers = append(c.frontiers, g)
@@ -65,10 +64,10 @@ func (c *watermarkTracker) trackFrontier(f *frontier) (_ *frontierValue, err err
 
 // compileMonotonic compiles a non-decreasing expression of one time. The returned function gives op.Before, which precedes all times, where
 // the expression fails or is NULL. It is not safe for concurrent use.
-func compileMonotonic(least expr.Expr, zone *time.Location) (func(int64) int64, error) {
+func compileMonotonic(least expr.Expr, settings expr.Settings) (func(int64) int64, error) {
 	dated := anySubexpr(least, func(e expr.Expr) bool { return columnOf(e) == 0 && e.Type().OID == row.Date })
 	f, err := expr.Compile(least)
-	env, arg := expr.InZone(zone), make(row.Row, 1)
+	env, arg := settings.Ctx(), make(row.Row, 1)
 	return func(time int64) int64 {
 		if time == op.Before {
 			return time

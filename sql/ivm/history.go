@@ -175,7 +175,7 @@ func (p *Program) Continue(expiry Expiry, gap time.Time) error {
 	}
 	// Expired rows may have belonged to any time bucket up to the last one that contains the newest expired time. The stored rows of those
 	// buckets are kept.
-	bucket, err := h.timeline.lastBucketFunc(p.timed.zone)
+	bucket, err := h.timeline.lastBucketFunc(p.timed.settings)
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func newMerger(c *continuation, p *Program) *merger {
 	if !c.isMergeable || c.columns == nil {
 		return nil
 	}
-	m := &merger{rules: map[int]mergeRule{}, rounded: map[int]bool{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: expr.InZone(p.timed.zone)}
+	m := &merger{rules: map[int]mergeRule{}, rounded: map[int]bool{}, derived: map[int]func(*expr.Ctx, row.Row) (row.Value, error){}, ctx: p.timed.settings.Ctx()}
 	known := slices.Clone(c.keys)
 	for i := range c.columns {
 		if rule := c.ruleOf(i); rule != nil {
@@ -87,7 +87,7 @@ func (p *Program) FreezesPresent(expired, now int64) bool {
 		const day = int64(24 * time.Hour / time.Microsecond)
 		expired, now = expired/day, now/day
 	}
-	bucket, err := line.lastBucketFunc(p.timed.zone)
+	bucket, err := line.lastBucketFunc(p.timed.settings)
 	return err != nil || row.Compare(bucket(expired), bucket(now)) >= 0
 }
 

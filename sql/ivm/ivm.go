@@ -1,13 +1,11 @@
 package ivm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -56,8 +54,8 @@ type Options struct {
 	ForceRecompute bool
 	// Final says that the view has emit = 'on_window_close': it shows each row once, when the watermark has closed the row's window.
 	Final bool
-	// Zone is the time zone of the view's expressions. Nil means UTC.
-	Zone *time.Location
+	// Settings are those by which the view's expressions are computed.
+	Settings expr.Settings
 	// Generation is catalog.Relation.Generation. It is part of the plan's hash, so a checkpoint that the view has written under another
 	// Generation does not load.
 	Generation uint64
@@ -87,11 +85,18 @@ func (o Options) corrections() catalog.Semantics {
 // variant returns the circuit.Graph.Variant of a view: the options that belong in the plan's hash although no operator's description shows
 // them.
 func (o Options) variant() string {
-	if o.Zone == nil && o.Generation == 0 {
-		return ""
+	variant := ""
+	if o.Settings.Zone != nil || o.Generation != 0 {
+		variant = fmt.Sprintf("zone %v generation %d", o.Settings.Zone, o.Generation)
 	}
-	return fmt.Sprintf("zone %v generation %d", o.Zone, o.Generation)
+	if o.Settings.Dates != row.MonthDayYear {
+		variant += " dates " + catalog.DateOrders[o.Settings.Dates]
+	}
+	return variant
 }
+
+// settings returns the Settings under the version of the rules that the circuit must use.
+func (o Options) settings() expr.Settings { return o.Settings.ForView(o.corrections()) }
 
 // Input is a relation that a Program reads.
 type Input struct {
@@ -153,8 +158,8 @@ func (p *Program) CompileLegacy(ctx context.Context) (*Program, error) {
 	return Compile(ctx, p.source, o)
 }
 
-// Zone returns the time zone of the view's expressions.
-func (p *Program) Zone() *time.Location { return cmp.Or(p.timed.zone, time.UTC) }
+// Settings returns the settings by which the view's expressions are computed.
+func (p *Program) Settings() expr.Settings { return p.timed.settings }
 
 // Windowed reports whether the view groups by time buckets or has emit = 'on_window_close'. The rows of its past windows are then meant to
 // stay when their input expires.
@@ -220,7 +225,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		node = withLegacyExprs(node)
 	}
 	// Subqueries become joins where possible, and each use of now() becomes a join with a one-row relation, the clock.
-	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Zone != nil) })
+	node = plan.Rewrite(optimize.Decorrelate(node), func(n plan.Node) plan.Node { return withClock(n, o.Settings.Zone != nil) })
 	if err := checkFunctions(node, o.Semantics); err != nil {
 		return nil, err
 	}
@@ -228,7 +233,7 @@ func compileIncremental(ctx context.Context, node plan.Node, o Options) (*Progra
 		return nil, err
 	}
 	c := &compiler{ctx: ctx, derived: newDeriver(o), bindings: map[*plan.Binding]*nodeOutput{}, sessionChecks: map[plan.Node][]expr.Expr{},
-		timed: &timedCircuit{zone: o.Zone, watermarks: newWatermarkTracker(o.Zone), arrivals: o.Arrivals}}
+		timed: &timedCircuit{settings: o.settings(), watermarks: newWatermarkTracker(o.settings()), arrivals: o.Arrivals}}
 	c.timed.watermarks.view, c.timed.watermarks.isSharded = o.View, o.SharedTime
 	c.graph.Variant = o.variant()
 	c.legacy = o.legacy
@@ -351,7 +356,7 @@ func errNothingFinal(node plan.Node, top *properties) error {
 
 // compileRecompute makes the circuit that runs the plan as a whole.
 func compileRecompute(node plan.Node, o Options, reason string) (*Program, error) {
-	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, ChangesWithClock: callsNow(node), timed: &timedCircuit{zone: o.Zone}}
+	p := &Program{Output: node.Columns(), Class: Recompute, Reason: reason, ChangesWithClock: callsNow(node), timed: &timedCircuit{settings: o.settings()}}
 	g := circuit.Graph{Variant: o.variant()}
 	var wires []circuit.Wire
 	seen := map[delta.RelationID]bool{}

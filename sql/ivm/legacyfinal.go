@@ -63,7 +63,7 @@ func (c *watermarkTracker) legacyClosing(n *plan.Aggregate, a *op.Aggregate) (*o
 	closing, watermark, seen := &op.Closing{KeepLate: n.Panes}, c.awaitTimeline(line), map[string]bool{}
 	// Each iteration adds one window, and then looks for a GROUP BY key that is a different window of the same stream.
 	for stream := line.relation.ID; line != nil; {
-		open, err := compileMonotonic(line.lowerBound, c.zone)
+		open, err := compileMonotonic(line.lowerBound, c.settings)
 		if err != nil {
 			return nil, err
 		}
@@ -104,6 +104,6 @@ func (c *watermarkTracker) setLegacyExpiry(n *plan.Join, side int, b *joinBound,
 		watermarkAt = func(now int64) int64 { return s.watermarkFor(s.reachedAt(now)) }
 	}
 	c.legacyDueChecks = append(c.legacyDueChecks, func(now int64) bool { return j.Due(side, watermarkAt(now)) })
-	x.Open, err = compileMonotonic(line.lowerBound, c.zone)
+	x.Open, err = compileMonotonic(line.lowerBound, c.settings)
 	return err
 }

@@ -40,7 +40,7 @@ func (p *Program) Splits(id delta.RelationID, finer *Program) (splits bool) {
 				continue
 			}
 			if fine := finer.bucketOf(coarse.column); fine != nil && !fine.unordered {
-				splits = splits || !nests(fine, finer.Zone(), coarse, p.Zone())
+				splits = splits || !nests(fine, finer.Settings(), coarse, p.Settings())
 			}
 		}
 	})
@@ -59,9 +59,9 @@ func (p *Program) bucketOf(column int) *timeline {
 // nests reports whether each fine time bucket lies within one coarse bucket, at all sample times. It also reports true if no coarse bucket
 // combines two fine buckets, because the coarse buckets then only rename them, and if the buckets cannot be evaluated. Each timeline has the
 // expression that maps a time to its bucket (lowerBound).
-func nests(fine *timeline, fineZone *time.Location, coarse *timeline, coarseZone *time.Location) bool {
-	fineOf, err1 := fine.bucketFunc(fineZone)
-	coarseOf, err2 := coarse.bucketFunc(coarseZone)
+func nests(fine *timeline, fineSettings expr.Settings, coarse *timeline, coarseSettings expr.Settings) bool {
+	fineOf, err1 := fine.bucketFunc(fineSettings)
+	coarseOf, err2 := coarse.bucketFunc(coarseSettings)
 	if err1 != nil || err2 != nil || len(columnsOf(nil, coarse.lowerBound)) != 1 {
 		return true
 	}
@@ -106,21 +106,21 @@ func leastStep(far func(int64) bool) int64 {
 }
 
 // lastBucketFunc is like bucketFunc, but maps a time to the latest of the overlapping windows that contain it.
-func (t *timeline) lastBucketFunc(zone *time.Location) (func(int64) row.Value, error) {
+func (t *timeline) lastBucketFunc(settings expr.Settings) (func(int64) row.Value, error) {
 	last := *t
 	last.lowerBound = lastBucket(t.lowerBound)
-	return last.bucketFunc(zone)
+	return last.bucketFunc(settings)
 }
 
 // bucketFunc returns a function that maps a time, in the unit of the relation's column, to its bucket. The function returns NULL on an error.
-func (t *timeline) bucketFunc(zone *time.Location) (func(int64) row.Value, error) {
+func (t *timeline) bucketFunc(settings expr.Settings) (func(int64) row.Value, error) {
 	least, err := expr.Compile(t.lowerBound)
 	return func(time int64) row.Value {
 		at := row.NewTimestamp(time)
 		if t.isDate() {
 			at = row.NewDate(time)
 		}
-		v, err := least(expr.InZone(zone), row.Row{at})
+		v, err := least(settings.Ctx(), row.Row{at})
 		if err != nil {
 			return row.Null
 		}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -226,10 +225,10 @@ func constantText(e expr.Expr) string {
 
 // limitKeyFunc returns a function that evaluates t.limit for a value of now(), and encodes the result for comparison with the rows' sort keys
 // (see limitKey).
-func (t *threshold) limitKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
+func (t *threshold) limitKeyFunc(settings expr.Settings) (func(int64) ([]byte, error), error) {
 	limit, err := expr.Compile(t.limit)
 	return func(now int64) ([]byte, error) {
-		v, err := limit(expr.InZone(zone), row.Row{row.NewTimestamp(now)})
+		v, err := limit(settings.Ctx(), row.Row{row.NewTimestamp(now)})
 		if err != nil {
 			return nil, err
 		}
@@ -239,15 +238,15 @@ func (t *threshold) limitKeyFunc(zone *time.Location) (func(int64) ([]byte, erro
 
 // floorKeyFunc is like limitKeyFunc, but its function returns the least value that t.limit has at the given time or at any later time. The two
 // differ only if the limit falls when the time zone changes its offset. floorKeyFunc returns nil if that cannot happen.
-func (t *threshold) floorKeyFunc(zone *time.Location) (func(int64) ([]byte, error), error) {
-	if zone == nil || !anySubexpr(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {
+func (t *threshold) floorKeyFunc(settings expr.Settings) (func(int64) ([]byte, error), error) {
+	if settings.Zone == nil || !anySubexpr(t.limit, func(e expr.Expr) bool { return shiftedArgument(e) != nil }) {
 		return nil, nil
 	}
 	least, err := acrossClockChanges(t.limit)
 	if err != nil {
 		return nil, err
 	}
-	return (&threshold{t.value, least, t.operator}).limitKeyFunc(zone)
+	return (&threshold{t.value, least, t.operator}).limitKeyFunc(settings)
 }
 
 // limitKey returns the byte string that divides the rows' sort keys into those below and above a limit. Such a key is the byte 1 followed by
@@ -283,13 +282,13 @@ func (c *compiler) threshold(n *plan.Join, t *threshold, need map[int]bool) (*no
 		return nil, err
 	}
 	spec.Rising = t.isMonotonic()
-	if spec.LimitKeyAt, err = t.limitKeyFunc(c.timed.zone); err != nil {
+	if spec.LimitKeyAt, err = t.limitKeyFunc(c.timed.settings); err != nil {
 		return nil, err
 	}
 	// Under a Rising limit, the operator drops the rows below it. Floor makes it keep those to which the limit may fall back when the time zone
 	// changes its offset. An append-only filter gets no Floor, because it must not retract a row when the limit falls.
 	if spec.Rising && !c.derived.propertiesOf(n).appendOnly() {
-		if spec.Floor, err = t.floorKeyFunc(c.timed.zone); err != nil {
+		if spec.Floor, err = t.floorKeyFunc(c.timed.settings); err != nil {
 			return nil, err
 		}
 	}

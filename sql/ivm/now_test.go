@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -21,7 +22,7 @@ func TestTemporalFilterWhenTheClocksGoBack(t *testing.T) {
 		v := newBoundedView(t, "select id from r", 64*limit.MiB)
 		query := planOver(t, "select id from r where ts "+test+" now() - interval '1 day'", tableR)
 		compile := func() {
-			v.p, err = Compile(t.Context(), query, Options{View: 50, Zone: zone, Semantics: catalog.WatermarkSemantics})
+			v.p, err = Compile(t.Context(), query, Options{View: 50, Settings: expr.Settings{Zone: zone}, Semantics: catalog.WatermarkSemantics})
 			v.must(err)
 		}
 		compile()

@@ -140,7 +140,7 @@ func rowOffset(b plan.Bound) (rows int64, ok bool) {
 	if b.Offset == nil {
 		return 0, b.Kind == plan.CurrentRow
 	}
-	v, err := constantOf(b.Offset, nil)
+	v, err := constantOf(b.Offset, expr.Settings{})
 	rows = v.Int()
 	if b.Kind == plan.Preceding {
 		rows = -rows

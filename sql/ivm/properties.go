@@ -83,7 +83,7 @@ func newDeriver(o Options) *deriver {
 		sortEncoding:        sortEncoding,
 		final:               o.Final,
 		streamSemantics:     o.Semantics >= catalog.StreamSemantics,
-		hasTimeZone:         o.Zone != nil,
+		hasTimeZone:         o.Settings.Zone != nil,
 		watermarkSemantics:  o.Semantics >= catalog.WatermarkSemantics,
 		hasOrderedOperators: o.Semantics >= catalog.WatermarkSemantics,
 		cache:               map[plan.Node]*properties{},

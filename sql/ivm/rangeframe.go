@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
@@ -45,7 +46,7 @@ func (s *rangeSpan) include(b plan.Bound) bool {
 	if b.Offset == nil {
 		return b.Kind == plan.CurrentRow
 	}
-	v, err := constantOf(b.Offset, nil)
+	v, err := constantOf(b.Offset, expr.Settings{})
 	if err != nil || v.IsNull() {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -70,7 +71,7 @@ const clockStep = int64(time.Second / time.Microsecond)
 // may bring more announcements.
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
-	c, now := newWatermarkTracker(nil), at.UnixMicro()
+	c, now := newWatermarkTracker(expr.Settings{}), at.UnixMicro()
 	// The reports of each stream are merged into one eventStream. lowest has the least event time that any shard has applied for it.
 	lowest := map[*eventStream]int64{}
 	for _, t := range seen {

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -166,7 +165,7 @@ func (p *subplan) each(ctx context.Context, group exec.Source, spill exec.Spill,
 		}
 	}()
 	// The expressions use the view's time zone, and the version of the SQL semantics under which the view was defined.
-	result, err := p.prepared.Run(ctx, group, expr.InZone(cmp.Or(p.timed.zone, time.UTC)).ForView(p.timed.program.options.corrections()), options)
+	result, err := p.prepared.Run(ctx, group, p.timed.settings.Ctx(), options)
 	if err != nil {
 		return err
 	}

@@ -93,10 +93,10 @@ func tierOf(n plan.Node) *tier {
 }
 
 // operator wraps the tier's aggregate in an operator whose buckets can expire.
-func (tr *tier) operator(a *op.Aggregate, appendOnly bool, zone *time.Location) (_ processors.Operator, err error) {
+func (tr *tier) operator(a *op.Aggregate, appendOnly bool, settings expr.Settings) (_ processors.Operator, err error) {
 	tr.buckets, tr.appendOnly = op.NewBuckets(a, tr.key), appendOnly
 	tr.canForget = !slices.ContainsFunc(tr.node.Calls, func(c plan.AggregateCall) bool { return c.Distinct })
-	tr.firstOpenBucket, err = compileMonotonic(tr.timeline.lowerBound, zone)
+	tr.firstOpenBucket, err = compileMonotonic(tr.timeline.lowerBound, settings)
 	return tr.buckets, err
 }
 

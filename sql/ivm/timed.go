@@ -102,7 +102,7 @@ type timedCircuit struct {
 	timing catalog.Timing
 	// lookupStreams are the streams whose events are joined with a lookup() table.
 	lookupStreams []delta.RelationID
-	zone          *time.Location // Options.Zone
+	settings      expr.Settings
 	// meter accounts for the memory of the running step. It is kept here for the compiled expressions, which get no context from their operators.
 	meter processors.Meter
 	// spill is the argument of Program.UseSpill, or nil.
@@ -376,5 +376,5 @@ func yieldColumns(b processors.Batch, columns []int, yield func(processors.Batch
 
 // exprContext returns a context for the expressions that the running step computes row by row.
 func (t *timedCircuit) exprContext() *expr.Ctx {
-	return expr.InZone(t.zone).WithMaxValue(t.meter.MaxValue())
+	return t.settings.Ctx().WithMaxValue(t.meter.MaxValue())
 }

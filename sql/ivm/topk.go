@@ -51,7 +51,7 @@ func evalLimit(e expr.Expr, otherwise int64) (int64, error) {
 	if e == nil {
 		return otherwise, nil
 	}
-	v, err := constantOf(e, nil)
+	v, err := constantOf(e, expr.Settings{})
 	if err != nil || v.IsNull() {
 		return otherwise, err
 	}

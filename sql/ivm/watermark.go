@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/processors/op"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -30,7 +31,7 @@ import (
 // streams' event times. stepGraph steps the operators with the rows seen so far and the new watermarks. A watermark moves only between appends,
 // and each late row is compared with the exact watermark at its append, so the result does not depend on how the log is divided into ticks.
 type watermarkTracker struct {
-	zone *time.Location
+	settings expr.Settings
 	// view is the view's id.
 	view delta.RelationID
 	// isSharded says that the view reads sharded streams, whose watermarks move only by an Announcement (shards.go).
@@ -100,8 +101,8 @@ type exportedWatermarks struct {
 	runs []row.Row
 }
 
-func newWatermarkTracker(zone *time.Location) *watermarkTracker {
-	return &watermarkTracker{zone: zone, watermark: op.Watermark{Old: op.Before, New: op.Before}, valuesByFrontier: map[*frontier]*frontierValue{}}
+func newWatermarkTracker(settings expr.Settings) *watermarkTracker {
+	return &watermarkTracker{settings: settings, watermark: op.Watermark{Old: op.Before, New: op.Before}, valuesByFrontier: map[*frontier]*frontierValue{}}
 }
 
 // addStream returns the eventStream of an event-time column, and creates it if necessary.

@@ -13,7 +13,7 @@ func (p *planner) chooseInverted(s *plan.Scan, conjuncts []expr.Expr, w want) (b
 	rel := s.Relation
 	for i := range rel.Indexes {
 		x := &rel.Indexes[i]
-		if !x.Inverted || w.order != nil || !plan.ProgramOf(rel).Serves(x, p.isInUTC) {
+		if !x.Inverted || w.order != nil || !plan.ProgramOf(rel).Serves(x, p.hasDefaults) {
 			continue
 		}
 		r, share := &Range{Index: x, Rest: expr.Conjunction(conjuncts)}, 1.0

@@ -236,7 +236,7 @@ func (p *planner) planSkipScan(n *plan.Distinct) *option {
 		return nil
 	}
 	keys[0].Desc = keys[1].Desc // The values of k may come in either direction, because the rows that are found are sorted again.
-	for _, x := range listUsableIndexes(s.Relation, p.isInUTC) {
+	for _, x := range listUsableIndexes(s.Relation, p.hasDefaults) {
 		r := &Range{Index: x}
 		providesOrder := r.sortBy(s.Relation, nil, keys) >= len(keys)
 		if !providesOrder || len(r.Order) < 2 || !Uniform(r.Order, keys[0].Desc) {

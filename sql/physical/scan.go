@@ -104,13 +104,12 @@ func listColumnsRead(need []bool, ranges ...*Range) []int {
 	return columns
 }
 
-// listUsableIndexes returns the indexes of a relation that a query may use, after nil for the primary key. inUTC reports whether the
-// query's time zone is known to be UTC.
-func listUsableIndexes(rel *catalog.Relation, inUTC func() bool) []*catalog.Index {
+// listUsableIndexes returns the indexes of a relation that a query may use, after nil for the primary key.
+func listUsableIndexes(rel *catalog.Relation, hasDefaults func(expr.SettingSet) bool) []*catalog.Index {
 	indexes := []*catalog.Index{nil}
 	if isSearchable(rel) {
 		for x := range rel.HeapIndexes() {
-			if plan.ProgramOf(rel).Serves(x, inUTC) {
+			if plan.ProgramOf(rel).Serves(x, hasDefaults) {
 				indexes = append(indexes, x)
 			}
 		}
@@ -124,7 +123,7 @@ func findUniqueRange(rel *catalog.Relation, conjuncts []expr.Expr) *Range {
 		return nil
 	}
 	terms := collectTerms(rel, conjuncts)
-	for _, x := range listUsableIndexes(rel, func() bool { return false }) {
+	for _, x := range listUsableIndexes(rel, func(expr.SettingSet) bool { return false }) {
 		if x != nil && (!x.Unique || x.Where != 0) {
 			continue
 		}
@@ -153,9 +152,13 @@ func (p *planner) isReadable(rel *catalog.Relation, x *catalog.Index) bool {
 	return x == nil || p.require(question{rel: rel, place: int(x.ID), kind: "indexed"}, 1, func(env Environment) float64 { return number(env.Indexed(rel, x)) }) == 1
 }
 
-// isInUTC reports whether the statement's time zone is UTC. The plan then holds only as long as that answer does.
-func (p *planner) isInUTC() bool {
-	return p.require(question{kind: "utc"}, 0, func(env Environment) float64 { return number(expr.IsUTC(env.Context().Location)) }) == 1
+// hasDefaults reports whether some of the statement's settings have their defaults. The plan then holds only as long as that answer does.
+func (p *planner) hasDefaults(settings expr.SettingSet) bool {
+	measure := func(env Environment) float64 {
+		changed := env.Context().Settings().Differences(expr.Settings{})
+		return number(!changed.Has(settings))
+	}
+	return p.require(question{kind: "defaults", place: int(settings)}, 0, measure) == 1
 }
 
 // chooseAccess returns the cheapest way to find the rows that pass the conjuncts, or nil if none gives any of the order that is wanted.
@@ -179,7 +182,7 @@ func (p *planner) chooseRange(s *plan.Scan, conjuncts []expr.Expr, w want) (best
 	if isSearchable(s.Relation) {
 		terms = collectTerms(s.Relation, conjuncts)
 	}
-	for _, x := range listUsableIndexes(s.Relation, p.isInUTC) {
+	for _, x := range listUsableIndexes(s.Relation, p.hasDefaults) {
 		// An index can help only if it is partial, if an order is wanted, or if a term bounds its first column.
 		boundsIndex := func(t term) bool { return t.place == x.Columns[0] }
 		if x != nil && x.Where == 0 && w.order == nil && !slices.ContainsFunc(terms, boundsIndex) {

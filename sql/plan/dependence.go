@@ -1,52 +1,69 @@
 package plan
 
 import (
-	"slices"
-	"time"
-
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ReadsZone reports whether the rows of a query may depend on the time zone in which it is evaluated.
-func ReadsZone(q Node) (reads bool) {
-	WalkAll(q, func(e expr.Expr, _ int) { reads = reads || expr.ReadsZone(e) })
+// SettingsRead returns the settings on which the rows of a query may depend.
+func SettingsRead(q Node) (read expr.SettingSet) {
+	WalkAll(q, func(e expr.Expr, _ int) { read |= expr.SettingsRead(e) })
 	EachNode(q, func(n Node) {
+		var aggregates []AggregateCall
 		switch n := n.(type) {
 		case *Join:
-			reads = reads || slices.ContainsFunc(n.Eq, expr.ComparesZoned)
+			read |= expr.SettingsOfComparison(n.Eq...)
 		case *Aggregate:
-			reads = reads || slices.ContainsFunc(n.Calls, func(c AggregateCall) bool { return expr.CallReadsZone(c.Func, c.Args, c.Typ) })
+			aggregates = n.Calls
 		case *Match:
-			reads = reads || slices.ContainsFunc(n.Aggregates(), func(c AggregateCall) bool { return expr.CallReadsZone(c.Func, c.Args, c.Typ) })
+			aggregates = n.Aggregates()
 		case *Window:
-			reads = reads || slices.ContainsFunc(n.Calls, WindowCall.readsZone)
-		}
-	})
-	return reads
-}
-
-func (c WindowCall) readsZone() bool {
-	if c.Frame.Mode == Range && len(c.OrderBy) == 1 { // the offset is added to the key
-		for _, offset := range []expr.Expr{c.Frame.Start.Offset, c.Frame.End.Offset} {
-			key := c.OrderBy[0].Expr
-			if offset != nil && expr.CallReadsZone(&expr.Func{Name: "+", Volat: expr.Stable}, []expr.Expr{key, offset}, key.Type()) {
-				return true
+			for _, c := range n.Calls {
+				read |= c.settingsRead()
 			}
 		}
+		for _, c := range aggregates {
+			read |= expr.SettingsOfCall(c.Func, c.Args, c.Typ)
+		}
+	})
+	return read
+}
+
+func (c WindowCall) settingsRead() expr.SettingSet {
+	read := expr.SettingsOfCall(c.Func, c.Args, c.Typ)
+	if c.Frame.Mode != Range || len(c.OrderBy) != 1 {
+		return read
 	}
-	return expr.CallReadsZone(c.Func, c.Args, c.Typ)
+	key := c.OrderBy[0].Expr
+	for _, offset := range []expr.Expr{c.Frame.Start.Offset, c.Frame.End.Offset} {
+		if offset != nil { // The offset is added to the key.
+			read |= expr.SettingsOfCall(&expr.Func{Name: "+", Volat: expr.Stable}, []expr.Expr{key, offset}, key.Type())
+		}
+	}
+	return read
 }
 
-// NeedsPresentOffset reports whether a query, evaluated in a zone, has an expression for which expr.NeedsPresentOffset holds.
-func NeedsPresentOffset(q Node, zone *time.Location) (needs bool) {
-	WalkAll(q, func(e expr.Expr, _ int) { needs = needs || expr.NeedsPresentOffset(e, zone) })
-	return needs
+// SettingsOfView returns the settings by which a materialized view computes.
+func SettingsOfView(view *catalog.Relation) (s expr.Settings, err error) {
+	s.Dates = view.DateOrder()
+	if view.TimeZone != "" {
+		s.Zone, err = expr.Zone(view.TimeZone)
+	}
+	return s, err
 }
 
-// ReadsDateOrder reports whether a query parses text as a date, by the order of day and month in DateStyle.
-func ReadsDateOrder(q Node) (reads bool) {
-	WalkAll(q, func(e expr.Expr, _ int) { reads = reads || expr.ReadsDateOrder(e) })
-	return reads
+// ConflictingSettings returns the settings because of which a session that runs the query of a materialized view may get other rows than
+// the view has.
+func ConflictingSettings(view *catalog.Relation, query Node, session expr.Settings) expr.SettingSet {
+	own, err := SettingsOfView(view)
+	different := own.Differences(session)
+	if err != nil {
+		different |= expr.TimeZone
+	}
+	if different == 0 {
+		return 0
+	}
+	return different & SettingsRead(query)
 }
 
 // SessionNeed names a part of a query that only a session can evaluate, or returns "".

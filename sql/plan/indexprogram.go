@@ -15,24 +15,30 @@ type IndexProgram struct {
 	ctx   *expr.Ctx
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
-	// local is set for an expression that a session may compute differently, because of its settings. localInUTC is the same for a
-	// session in UTC.
-	local, localInUTC []bool
+	// reads has the settings on which each expression may depend, and hasUnstableCast marks those with a cast that may read more.
+	reads           []expr.SettingSet
+	hasUnstableCast []bool
 }
 
-// Serves reports whether a query may use an index of the relation. Entries are computed with the default settings, whatever the query's are.
-// inUTC reports whether the query's time zone is UTC, and is called only if that matters.
-func (p *IndexProgram) Serves(x *catalog.Index, inUTC func() bool) bool {
-	local := func(place int) bool { return place < 0 && p.local[-1-place] && (p.localInUTC[-1-place] || !inUTC()) }
-	return !local(x.Where) && !slices.ContainsFunc(x.Columns, local)
+// Serves reports whether a query may use an index of the relation. Entries are computed with the default settings, so the query must have
+// the defaults of those that the index reads. hasDefaults is called only if there are any.
+func (p *IndexProgram) Serves(x *catalog.Index, hasDefaults func(expr.SettingSet) bool) bool {
+	differs := func(place int) bool {
+		if place >= 0 {
+			return false
+		}
+		reads := p.reads[-1-place]
+		return p.hasUnstableCast[-1-place] || reads != 0 && !hasDefaults(reads)
+	}
+	return !differs(x.Where) && !slices.ContainsFunc(x.Columns, differs)
 }
 
 // NewIndexProgram compiles the checked expressions of a relation's indexes.
 func NewIndexProgram(r *catalog.Relation, exprs []expr.Expr) (*IndexProgram, error) {
 	p := &IndexProgram{Exprs: exprs, ctx: expr.ForDefinition(r), eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
-		p.local = append(p.local, expr.ReadsSettings(e))
-		p.localInUTC = append(p.localInUTC, expr.ReadsSettingsInUTC(e))
+		p.reads = append(p.reads, expr.SettingsReadWithin(e))
+		p.hasUnstableCast = append(p.hasUnstableCast, expr.HasUnstableCast(e))
 		var err error
 		if p.eval[i], err = expr.Compile(e); err != nil {
 			return nil, err

@@ -252,7 +252,7 @@ func (s *Reader) beforeHistoryError(earliest time.Time) error {
 	if earliest.IsZero() {
 		return e
 	}
-	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
+	return e.WithDetail("The earliest is %s.", earliest.In(s.session.Modes().Settings.Location()).Format("2006-01-02 15:04:05.999999Z07:00"))
 }
 
 // checkExistedAt fails if a relation cannot be read as of a Position: it did not exist yet, it has been rewritten or incompatibly redefined
@@ -271,7 +271,7 @@ func (s *Reader) checkExistedAt(ctx context.Context, rel *catalog.Relation, at l
 		return err
 	}
 	made, _ := s.o.Log.TimeOf(rel.Since)
-	when := made.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00")
+	when := made.In(s.session.Modes().Settings.Location()).Format("2006-01-02 15:04:05.999999Z07:00")
 	// Version 1 creates a relation, so first == 1 means that it was created after at. rel.Replaces is set if an ALTER TABLE has created it as
 	// the rewritten copy of an older table. Reshaped is the Position of the last change of its name, key or columns.
 	switch {

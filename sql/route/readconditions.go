@@ -100,9 +100,9 @@ func (c *readConditions) expand(ctx context.Context, view *catalog.Relation, ter
 		return nil
 	}
 	query, err := c.viewQuery(view, c.catalog)
-	// The query cannot stand for the view if its result depends on the time zone, or if a term reads a stored column of the view beyond those
+	// The query cannot stand for the view if its result depends on a setting, or if a term reads a stored column of the view beyond those
 	// that the query returns.
-	if err != nil || plan.ReadsZone(query) || plan.ReadsFrom(len(query.Columns()), terms) {
+	if err != nil || plan.SettingsRead(query) != 0 || plan.ReadsFrom(len(query.Columns()), terms) {
 		return nil
 	}
 	if len(terms) > 0 {

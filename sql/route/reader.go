@@ -55,7 +55,7 @@ type Modes struct {
 	AsOf          string // miracledb.as_of; "" for the present
 	Route         string // miracledb.route
 	Latest        bool   // miracledb.read = latest or independent
-	Location      *time.Location
+	Settings      expr.Settings
 	TempFileLimit limit.Bytes // 0 means no limit
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -152,8 +152,8 @@ func (s *Frame) equivalentQuery(snap *catalog.Snapshot, view *catalog.Relation) 
 	if err != nil {
 		return nil
 	}
-	// The query would run in the session's time zone, and so could give other rows than the view, which has its own.
-	if plan.ReadsZone(query) && bind.ZoneOfView(s.session.Modes().Location) != view.TimeZone {
+	// The query would run with the session's time zone and order of dates, and so could give other rows than the view, which has its own.
+	if plan.ConflictingSettings(view, query, s.session.Modes().Settings).Has(expr.TimeZone | expr.DateOrder) {
 		return nil
 	}
 	return query

@@ -21,7 +21,7 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 	if err := v.Tables.CheckPast(at); errs.Is(err, errs.NotFound) {
 		e := errs.SQL(errs.SnapshotTooOld, "the past is not kept as far back as position %v", at).WithHint(restoreHint + " The server's --history says how much is kept.")
 		if t, ok := log.TimeAfter(s.o.Log, s.o.Tables.UndoFloor()); ok {
-			e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Location).Format("2006-01-02 15:04:05.999999Z07:00"))
+			e.WithDetail("The earliest is %s.", t.In(s.session.Modes().Settings.Location()).Format("2006-01-02 15:04:05.999999Z07:00"))
 		}
 		return e
 	} else if err != nil {

@@ -31,7 +31,7 @@ func (d *Stores) Work(ctx context.Context, v Version, task *dist.Task) (dist.Row
 	if err != nil {
 		return nil, err
 	}
-	w := &workerTask{ctx: ctx, ectx: ectx, disclosed: task.Disclosed, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Location: ectx.Location, TempFileLimit: limit.Bytes(task.TempFileLimit)}}
+	w := &workerTask{ctx: ctx, ectx: ectx, disclosed: task.Disclosed, catalog: v.Value.Catalog, modes: Modes{Route: task.Route, Settings: ectx.Settings(), TempFileLimit: limit.Bytes(task.TempFileLimit)}}
 	s := &Frame{Reader: d.Reader(w), statement: w, outerVersion: v, workerEffort: &w.effort}
 	r, err := s.Plan(ctx, prepare(task.Plan, task.Plan, task.Plan), task.Params)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -57,13 +56,5 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 		} else {
 			s.warn(codes.Warning, "the state of materialized view %q grows without bound: %s", c.Relation.Name, warning)
 		}
-	}
-}
-
-// WarnOfDateOrder sends a warning if a new materialized view parses dates differently from the session that creates it.
-func (s *Changer) WarnOfDateOrder(c *plan.CreateRelation) {
-	if s.session.Format().Dates != row.MonthDayYear && plan.ReadsDateOrder(c.Query) {
-		s.warn(codes.Warning, "materialized view %q ignores this session's DateStyle, and reads text such as 01/02/2026 with the month first: use to_date or to_timestamp with a template",
-			c.Relation.Name)
 	}
 }

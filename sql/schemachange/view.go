@@ -44,16 +44,14 @@ func CompileView(rel *catalog.Relation, snap *catalog.Snapshot, query ivm.Query)
 // circuitOptions returns the options with which the query of a materialized view is compiled.
 func circuitOptions(rel *catalog.Relation, query ivm.Query) (o ivm.Options, err error) {
 	o = ivm.Options{View: rel.ID, Recompute: query, Final: rel.Final, Generation: rel.Generation, Semantics: rel.Semantics, SharedTime: rel.SharedTime}
-	if rel.TimeZone != "" {
-		o.Zone, err = expr.Zone(rel.TimeZone)
-	}
+	o.Settings, err = plan.SettingsOfView(rel)
 	return o, err
 }
 
-// RunsIn reports whether a session in a time zone can run the query of a materialized view to get the view's rows.
-func RunsIn(rel *catalog.Relation, snap *catalog.Snapshot, zone *time.Location) bool {
+// RunsIn reports whether a session with the given settings can run the query of a materialized view to get the view's rows.
+func RunsIn(rel *catalog.Relation, snap *catalog.Snapshot, session expr.Settings) bool {
 	q, err := ViewQuery(rel, snap)
-	return err == nil && (bind.ZoneOfView(zone) == rel.TimeZone || !plan.ReadsZone(q))
+	return err == nil && plan.ConflictingSettings(rel, q, session) == 0
 }
 
 // ViewQuery binds the query of a materialized view, without regard to privileges.

@@ -331,7 +331,6 @@ func (s *frame) create(ctx context.Context, p *prepared, st *plan.CreateRelation
 	rel, made, err := s.changer.CreateRelation(ctx, st)
 	if err == nil && made && rel.Kind == catalog.MaterializedView {
 		s.changer.WarnOfUnboundedState(ctx, st)
-		s.changer.WarnOfDateOrder(st)
 	}
 	// made is false if the relation existed already, and st.Fill is set for CREATE TABLE AS. As in PostgreSQL, that statement has the tag
 	// "SELECT n" only if it runs its query.

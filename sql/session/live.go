@@ -272,13 +272,12 @@ func (s *Session) prepareLive(ctx context.Context, text string) (*prepared, erro
 func (l *Live) Owner() string { return l.owner }
 
 // dependsOnRole reports whether a query's result may differ between roles. That is so if it reads session state such as current_user, or
-// depends on the search path or the time zone, for which each role may have its own default.
+// depends on the search path or a setting such as the time zone, for which each role may have its own default.
 func (l *Live) dependsOnRole(query plan.Node) bool {
 	if plan.SessionNeed(query) != "" {
 		return true
 	}
-	// ZoneOfView returns "" for UTC, so the time zone counts only if it is another one.
-	if plan.ReadsZone(query) && bind.ZoneOfView(l.ctx.Location) != "" {
+	if plan.SettingsRead(query).Has(l.ctx.Settings().Differences(expr.Settings{})) {
 		return true
 	}
 	// A relation outside the schema public may have been found through the search path, so another role's path may lead to another relation.

@@ -88,9 +88,9 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 // earlier events, or because this session has another time zone or DateStyle.
 func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
 	// The view must only gain rows, each of which follows from one event alone. It must not skip the events on which its query fails
-	// (SkipsFaults), and RunsIn checks that the session's time zone gives the same rows as the view's.
+	// (SkipsFaults), and RunsIn checks that the session's settings give the same rows as the view's.
 	dependsOnHistory := view.Temporal || view.KeepsRows || view.Final || view.Expires()
-	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.Location()) {
+	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.parsedSettings().Settings) {
 		return nil
 	}
 	query, err := schemachange.ViewQuery(view, snap)

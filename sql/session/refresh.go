@@ -67,8 +67,7 @@ func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 	if keepsOldRows || omitsRows {
 		return false
 	}
-	// RunsIn reports false if the query depends on the time zone, and the session has another one than the view.
-	return schemachange.RunsIn(view, snap, s.Location())
+	return schemachange.RunsIn(view, snap, s.parsedSettings().Settings)
 }
 
 // notifyOfStaleViews sends a notice if a query reads a materialized view that lacks the transaction's uncommitted changes. It sends at most one

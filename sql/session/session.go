@@ -146,7 +146,7 @@ func (s *Session) warn(state codes.Code, format string, args ...any) {
 }
 
 // Location is the session's time zone.
-func (s *Session) Location() *time.Location { return s.parsedSettings().Location }
+func (s *Session) Location() *time.Location { return s.parsedSettings().Settings.Zone }
 
 // cachedSettings caches the settings that every statement needs, in parsed form. The cache is valid while generation equals
 // settings.Session.Generation, which changes whenever a setting does.
@@ -167,13 +167,14 @@ type cachedSettings struct {
 
 // parsedSettings returns the cached settings, and computes them again if a setting has changed.
 func (s *Session) parsedSettings() *cachedSettings {
-	if g := s.settings.Generation(); s.cachedSettings.Location == nil || s.cachedSettings.generation != g {
+	if g := s.settings.Generation(); s.cachedSettings.Settings.Zone == nil || s.cachedSettings.generation != g {
 		loc, err := expr.Zone(s.settings.Value("timezone"))
 		if err != nil {
 			loc = time.UTC
 		}
 		s.cachedSettings = cachedSettings{generation: g}
-		s.cachedSettings.Location = loc
+		dates, style := s.settings.Style()
+		s.cachedSettings.Settings = expr.Settings{Zone: loc, Dates: dates, Style: style}
 		s.cachedSettings.AsOf = s.settings.Value("miracledb.as_of")
 		s.cachedSettings.Route = s.settings.Value("miracledb.route")
 		s.cachedSettings.Latest = s.settings.Value("miracledb.read") != "session"
@@ -453,7 +454,7 @@ func (s *Session) expressionIn(args []row.Value, env *environment) *expr.Ctx {
 	if now.IsZero() || s.tx == nil {
 		now = s.db.o.Clock.Now()
 	}
-	c := expr.At(now, s.Location()).WithStyle(s.settings.Style())
+	c := s.parsedSettings().Settings.At(now)
 	c.Params, c.Env = args, env
 	c.StatementTime, c.Clock = s.statementTime(), s.db.o.Clock.Now
 	if pool := s.db.o.Memory; pool != nil {

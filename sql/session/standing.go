@@ -76,7 +76,7 @@ type StandingPlan struct {
 	*parametric.Query
 	Columns   []sql.Column
 	Relations []*catalog.Relation // the relations that the plan scans
-	Zone      *time.Location
+	Settings  expr.Settings
 	// NeedsSession is set if no circuit can maintain the query, so that it must be run again in a session (Standing.Run). Untracked is set if its
 	// result can also change while no stored row does, as when it reads a system catalog.
 	NeedsSession, Untracked bool
@@ -120,7 +120,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 	ctx, done := s.beginActivity(ctx, r.Text)
 	defer done()
 	return s.clientError(ctx, errs.Guard(func() (err error) {
-		p := &StandingPlan{Columns: prep.columns, Zone: s.Location()}
+		p := &StandingPlan{Columns: prep.columns, Settings: s.parsedSettings().Settings}
 		if p.Query, q.Arguments, err = s.extractArguments(ctx, prep, params); err != nil {
 			return err
 		}
@@ -232,6 +232,9 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	shape := fmt.Appendf(nil, "%q %x %v", q.request.Text, p.Fingerprint(), redefined)
 	for _, name := range []string{"TimeZone", "DateStyle", "IntervalStyle"} {
 		shape = strconv.AppendQuote(shape, s.settings.Value(name))
+	}
+	if p.Settings.Differences(expr.Settings{}).Has(expr.OtherStyles) { // The defaults add nothing, so that earlier tokens stay valid.
+		shape = fmt.Append(shape, p.Settings.Style.Digits, p.Settings.Style.EscapedBytes)
 	}
 	for _, c := range prep.columns {
 		shape = fmt.Appendf(shape, "%q %s", c.Name, c.Type.String())

@@ -1,13 +1,9 @@
 package session_test
 
 import (
-	"context"
-	"slices"
+	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -60,45 +56,82 @@ func TestPublicationUsesThePresentOffsetOfAZone(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT _value::jsonb ->> 'z' FROM p", "19:00:00+09")
 }
 
-func TestViewsRefuseThePresentOffsetOfAZone(t *testing.T) {
+func TestDefinitionsRefuseAnOffsetThatDependsOnTheDate(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE e (t time, z timetz) WITH (append_only)", "INSERT INTO e VALUES ('10:00', '10:00+00')",
+	nodetest.Exec(t, c, "CREATE TABLE e (t time, z timetz, zone text) WITH (append_only)", "INSERT INTO e VALUES ('10:00', '10:00+00', 'Europe/Rome')",
 		"CREATE MATERIALIZED VIEW fixed AS SELECT t::timetz AS a, z AT TIME ZONE 'UTC-2' AS b, z AT TIME ZONE interval '3 hours' AS c FROM e",
-		"CREATE VIEW paris AS SELECT z AT TIME ZONE 'Europe/Paris' FROM e")
+		"CREATE MATERIALIZED VIEW tokyo WITH (time_zone = 'Asia/Tokyo') AS SELECT t::timetz AS a, t::text::timetz AS b FROM e",
+		"CREATE VIEW paris AS SELECT z AT TIME ZONE 'Europe/Paris' FROM e",
+		"CREATE FUNCTION moved(z timetz, zone text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN z AT TIME ZONE zone; END$$",
+		"CREATE TABLE g (z timetz, zone text, local text GENERATED ALWAYS AS (moved(z, zone)) STORED)", "INSERT INTO g VALUES ('10:00+00', 'Asia/Tokyo')",
+		"CREATE TABLE x (z timetz, zone text)", "CREATE INDEX ON x (moved(z, zone))")
 	nodetest.Expect(t, c, "TABLE fixed", "10:00:00+00|12:00:00+02|13:00:00+03")
-	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW a AS TABLE paris", "0A000")
-	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW by_column AS SELECT z AT TIME ZONE t::text FROM e", "0A000")
-	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW b WITH (time_zone = 'Asia/Tokyo') AS SELECT t::timetz FROM e", "0A000")
-	nodetest.Exec(t, c, "SET TIME ZONE 'Europe/Berlin'")
-	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW c AS SELECT t = z FROM e", "0A000")
+	nodetest.Expect(t, c, "TABLE tokyo", "10:00:00+09|10:00:00+09")
+	nodetest.Expect(t, c, "SELECT local FROM g", "19:00:00+09")
+	nodetest.Refused(t, c, "INSERT INTO g VALUES ('10:00+00', 'Europe/Rome')", "0A000")
+	nodetest.Refused(t, c, "INSERT INTO x VALUES ('10:00+00', 'Europe/Rome')", "0A000")
+	nodetest.Exec(t, c, "SET TIME ZONE 'Europe/Berlin'", "CREATE TABLE checked (t time, z timetz, CHECK (t < z))", "INSERT INTO checked VALUES ('10:00', '20:00+00')")
+	for i, query := range []string{
+		"TABLE paris", "SELECT z AT TIME ZONE zone FROM e", "SELECT moved(z, zone) FROM e", "SELECT t = z FROM e", "SELECT t::text::timetz FROM e",
+		"SELECT ('{' || t || '}')::timetz[] FROM e", "SELECT replace(zone, 'Europe/Rome', 'now')::timetz FROM e",
+	} {
+		nodetest.Refused(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, query), "0A000")
+	}
 }
 
-func TestViewWarnsThatItReadsDatesInAnotherOrder(t *testing.T) {
+func TestStoredExpressionsAgreeWithTheSessionsDateOrder(t *testing.T) {
 	t.Parallel()
-	config := nodetest.Start(t).Connect(t).Config()
-	var notices []string
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notices = append(notices, n.Message) }
-	c, err := pgx.ConnectConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = c.Close(context.Background()) }()
-	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, s text)")
-	for _, one := range []struct {
-		order, expression string
-		warns             bool
-	}{
-		{"DMY", "s::date", true},
-		{"YMD", "s::timestamptz[]", true},
-		{"MDY", "s::date", false},
-		{"DMY", "to_date(s, 'DD/MM/YYYY')", false},
-		{"DMY", "date '01/02/2026' + id", false},
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TYPE dated AS (d date)",
+		"CREATE FUNCTION by_cast(s text) RETURNS numeric IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN extract(month FROM s::date); END$$",
+		"CREATE FUNCTION by_variable(s text) RETURNS numeric IMMUTABLE LANGUAGE plpgsql AS $$DECLARE d timestamp := s; BEGIN RETURN extract(month FROM d); END$$",
+		"CREATE FUNCTION by_name(s text) RETURNS numeric IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN extract(month FROM date(s)); END$$",
+		"CREATE FUNCTION inlined(s text) RETURNS numeric IMMUTABLE RETURN extract(month FROM s::date)")
+	for _, expression := range []string{
+		"by_cast(s)", "by_variable(s)", "by_name(s)", "inlined(s)", "extract(month FROM s::timestamptz)", "extract(month FROM (('{' || s || '}')::date[])[1])",
+		"extract(month FROM (jsonb_populate_record(NULL::dated, jsonb_build_object('d', s))).d)",
 	} {
-		notices = nil
-		nodetest.Exec(t, c, "SET DateStyle = 'ISO, "+one.order+"'", "CREATE MATERIALIZED VIEW v AS SELECT "+one.expression+" FROM t", "DROP MATERIALIZED VIEW v")
-		if slices.ContainsFunc(notices, func(n string) bool { return strings.Contains(n, "DateStyle") }) != one.warns {
-			t.Errorf("%s under %s: %q", one.expression, one.order, notices)
+		nodetest.Exec(t, c, "SET DateStyle = DMY", "CREATE TABLE t (id int PRIMARY KEY, s text)", "INSERT INTO t VALUES (1, '01/02/2026')",
+			"CREATE MATERIALIZED VIEW v AS SELECT "+expression+" AS x FROM t", "CREATE MATERIALIZED VIEW m WITH (date_order = 'mdy') AS SELECT "+expression+" AS x FROM t")
+		if !strings.HasPrefix(expression, "extract") {
+			nodetest.Exec(t, c, "CREATE INDEX ON t ("+expression+")")
 		}
+		nodetest.Expect(t, c, "SELECT id FROM t WHERE "+expression+" = 2", "1")
+		nodetest.Exec(t, c, "SET DateStyle = MDY", "INSERT INTO t VALUES (2, '03/04/2026')", "ALTER TABLE t RENAME id TO n", "ALTER TABLE t ALTER n TYPE bigint")
+		nodetest.Expect(t, c, "SELECT x FROM v ORDER BY 1", "2\n4")
+		nodetest.Expect(t, c, "SELECT x FROM m ORDER BY 1", "1\n3")
+		nodetest.Expect(t, c, "SELECT reloptions FROM pg_class WHERE relname = 'v'", "{date_order=dmy}")
+		nodetest.Exec(t, c, "BEGIN", "REFRESH MATERIALIZED VIEW v")
+		nodetest.Expect(t, c, "SELECT x FROM v ORDER BY 1", "2\n4")
+		nodetest.Exec(t, c, "ROLLBACK", "DROP TABLE t CASCADE")
 	}
+}
+
+func TestViewKeepsOnlyTheSettingsThatItReads(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET DateStyle = DMY", "CREATE TABLE t (id int PRIMARY KEY, s text)",
+		"CREATE MATERIALIZED VIEW v AS SELECT to_date(s, 'DD/MM/YYYY') AS a, date '01/02/2026' + id AS b FROM t")
+	nodetest.Expect(t, c, "SELECT reloptions IS NULL FROM pg_class WHERE relname = 'v'", "t")
+	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW w WITH (date_order = 'ydm') AS TABLE t", "22023")
+	nodetest.Refused(t, c, "ALTER MATERIALIZED VIEW v SET (date_order = 'dmy')", "0A000")
+	nodetest.Exec(t, c, "BEGIN", "CREATE MATERIALIZED VIEW w WITH (date_order = 'ymd') AS SELECT s::date FROM t")
+	nodetest.Refused(t, c, "TABLE w", "0A000")
+}
+
+func TestRowThatPassedACheckInAnotherDateOrderSurvivesAReplay(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	s := nodetest.StartOn(t, dir)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE FUNCTION is_date(s text) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN s::date IS NOT NULL; END$$",
+		"CREATE TABLE t (s text CHECK (is_date(s)))", "SET DateStyle = DMY", "INSERT INTO t VALUES ('13/02/2026')",
+		"CREATE MATERIALIZED VIEW v AS SELECT max(s::date) FROM t")
+	nodetest.Expect(t, c, "TABLE v", "2026-02-13")
+	s.CheckReplay(t)
+	s.Stop(t)
+	c = nodetest.StartOn(t, dir).Connect(t)
+	nodetest.Exec(t, c, "SET DateStyle = DMY", "INSERT INTO t VALUES ('14/02/2026')")
+	nodetest.Expect(t, c, "SELECT count(*), (TABLE v) FROM t", "2|2026-02-14")
 }

@@ -109,7 +109,7 @@ func (t *Transaction) Holds(c ingest.Check, r row.Row) (bool, error) {
 		return c.Holds(r)
 	}
 	session := t.o.Expr()
-	return c.InSession(expr.InZone(session.Location).WithStyle(session.Dates, session.Style), r)
+	return c.InSession(session.Settings().At(session.Now), r)
 }
 
 // Rules compiles the checks and generated columns of a relation.

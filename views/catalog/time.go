@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/miracledb/miracledb/internal/row"
 )
 
 // This file has the parts of a definition that concern time: how long rows are kept, and whether a view emits a window only when it closes.
@@ -81,7 +83,8 @@ func (r *Relation) SameRows(other *Relation) bool {
 	sameInputs := slices.Equal(slices.Sorted(slices.Values(r.DependsOn)), slices.Sorted(slices.Values(other.DependsOn)))
 	sameQuery := r.Query == other.Query || respelled
 	return sameQuery && sameInputs && r.Final == other.Final && r.DeclaredShardKey() == other.DeclaredShardKey() &&
-		r.TimeZone == other.TimeZone && r.Semantics == other.Semantics && r.Generation == other.Generation
+		r.TimeZone == other.TimeZone && r.DateOrder() == other.DateOrder() &&
+		r.Semantics == other.Semantics && r.Generation == other.Generation
 }
 
 // Shown are the columns of a view without the hidden columns that hold its partial aggregates.
@@ -118,4 +121,15 @@ func (s *Snapshot) WithDependents(rel *Relation) []*Relation {
 // DefinedByPast reports whether a view's definition alone makes its rows depend on when they were computed.
 func (r *Relation) DefinedByPast() bool {
 	return r.Final || r.Temporal || r.KeepsRows || r.AppendOnly && r.Expires()
+}
+
+// DateOrderOption is the option that says how a materialized view reads text such as 01/02/03 as a date.
+const DateOrderOption = "date_order"
+
+// DateOrders has the value of DateOrderOption for each row.DateOrder.
+var DateOrders = []string{row.MonthDayYear: "mdy", row.DayMonthYear: "dmy", row.YearMonthDay: "ymd"}
+
+// DateOrder returns the order that DateOrderOption names, or else the default.
+func (r *Relation) DateOrder() row.DateOrder {
+	return row.DateOrder(max(slices.Index(DateOrders, r.Options[DateOrderOption]), 0))
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
 	"github.com/miracledb/miracledb/sql/exec"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -116,7 +115,7 @@ func (v *view) query(ctx context.Context, node plan.Node, at log.Position, yield
 	if !v.o.Replicated || !ivm.ShowsHashOrder(node) {
 		options.Spill = v.spillTerms()
 	}
-	rows, err := prepared.Run(ctx, v.reading, expr.At(now, v.program.Zone()), options)
+	rows, err := prepared.Run(ctx, v.reading, v.program.Settings().At(now), options)
 	if err != nil {
 		return err
 	}

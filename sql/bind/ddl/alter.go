@@ -406,7 +406,8 @@ func (x *alteration) dropConstraint(c *pg.AlterTableCmd) (bool, error) {
 }
 
 // fixedOptions are those that say what the topic holds: they stay as the table was created.
-var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption}
+var fixedOptions = []string{"append_only", "topic", "partitions", "event_time", timeZoneOption, catalog.DateOrderOption,
+	catalog.ShardKeyOption, catalog.KeyOption, catalog.EventIDOption, catalog.TagsOption}
 
 func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 	list := c.Def.GetList().GetItems()

@@ -5,7 +5,6 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
 	"github.com/miracledb/miracledb/sql/parse"
@@ -124,36 +123,46 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
 }
 
-// sessionless refuses what a materialized view cannot compute without a session, and fixes the time zone in which it computes.
+// sessionless refuses what a materialized view cannot compute without a session, and fixes the settings by which it computes.
 func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
 	if what := plan.SessionNeed(q); what != "" {
 		return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot use %s, which depends on the session or the catalog", view.Name, what).
 			WithHint("Use it in a plain view over the materialized view.")
 	}
-	name, given := view.Options[timeZoneOption]
-	if !given {
-		if !plan.ReadsZone(q) {
-			return nil
+	// A setting of the session becomes an option if the query depends on it, so that a dump carries it.
+	read := plan.SettingsRead(q)
+	if read.Has(expr.TimeZone | expr.DateOrder) {
+		session := a.Settings()
+		inherited := read & session.Differences(expr.Settings{})
+		if inherited.Has(expr.TimeZone) {
+			setDefaultOption(view, timeZoneOption, session.Zone.String())
 		}
-		name = a.Zone()
+		if inherited.Has(expr.DateOrder) {
+			setDefaultOption(view, catalog.DateOrderOption, catalog.DateOrders[session.Dates])
+		}
 	}
-	zone, err := expr.Zone(name)
-	if err != nil {
-		return err
-	}
-	if plan.NeedsPresentOffset(q, zone) {
-		return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot convert a time of day to a zone whose offset depends on the date", view.Name).
-			WithHint("Convert a timestamp instead, or give a fixed offset, as in AT TIME ZONE interval '9 hours'.")
-	}
-	view.TimeZone = bind.ZoneOfView(zone)
-	if view.TimeZone == "" {
+	name, hasZone := view.Options[timeZoneOption]
+	if !hasZone {
 		return nil
 	}
-	if view.Options == nil {
-		view.Options = map[string]string{}
+	zone, err := expr.Zone(name)
+	if err != nil || expr.IsUTC(zone) {
+		return err
 	}
-	view.Options[timeZoneOption] = view.TimeZone // a dump carries it
+	view.TimeZone = zone.String()
+	view.Options[timeZoneOption] = view.TimeZone
 	return nil
+}
+
+// setDefaultOption sets an option that the statement has not given.
+func setDefaultOption(rel *catalog.Relation, name, value string) {
+	if _, given := rel.Options[name]; given {
+		return
+	}
+	if rel.Options == nil {
+		rel.Options = map[string]string{}
+	}
+	rel.Options[name] = value
 }
 
 // timeZoneOption is the option that sets the time zone in which a materialized view computes.

@@ -17,7 +17,7 @@ var relationLevels = map[string]int{
 	catalog.SystemColumnsOption + "=true": log.LevelChecked, mapping.Delimiter: log.LevelChecked,
 	"format=text": log.LevelChecked, "format=csv": log.LevelChecked,
 
-	catalog.ReusedIDOption: log.LevelOwnSettings,
+	catalog.ReusedIDOption: log.LevelOwnSettings, catalog.DateOrderOption: log.LevelOwnSettings,
 }
 
 // publicationLevels is the same for publications.

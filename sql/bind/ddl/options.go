@@ -69,6 +69,7 @@ var relationOptions = withMapping(map[string]option{
 	"retention":                 {kind: optionInterval, kinds: stored},
 	"emit":                      {kind: optionText, values: []string{"on_change", "on_window_close"}, kinds: viewOnly},
 	timeZoneOption:              {kind: optionText, kinds: viewOnly},
+	catalog.DateOrderOption:     {kind: optionText, values: catalog.DateOrders, kinds: viewOnly},
 	"fillfactor":                {kind: optionIgnored, kinds: stored},
 	catalog.CheckOption:         {kind: optionText, values: []string{"local", "cascaded"}, kinds: []catalog.Kind{catalog.View}},
 	"row_security":              {kind: optionText, values: []string{"on", "off"}, kinds: []catalog.Kind{catalog.MaterializedView}},

@@ -34,7 +34,7 @@ func TestLoopsWithConstantsEqualRows(t *testing.T) {
 		if err1 != nil || err2 != nil || p.Fast() {
 			t.Fatalf("%s changes the hash of plans, or fails: %v, %v", describe(e), err1, err2)
 		}
-		p.InZone(zone)
+		p.SetSettings(expr.Settings{Zone: zone})
 		for range 60 {
 			rec, rows := randomRecord(rng, 1)
 			want, wantErr := slow(&expr.Ctx{Location: zone}, rows[0])

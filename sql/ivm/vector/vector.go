@@ -2,7 +2,6 @@ package vector
 
 import (
 	"slices"
-	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
@@ -148,8 +147,8 @@ func Compile(exprs []expr.Expr, names []string, types []row.Type) (*Program, err
 	return p, nil
 }
 
-// InZone sets the time zone of the expressions. Nil means UTC.
-func (p *Program) InZone(zone *time.Location) { p.ctx.Location = zone }
+// SetSettings sets the settings by which the expressions are computed. It must be called before any other method.
+func (p *Program) SetSettings(s expr.Settings) { p.ctx = *s.Ctx() }
 
 // Schema returns the schema of the records that Eval returns. It has one nullable field for each expression.
 func (p *Program) Schema() *arrow.Schema { return p.schema }

@@ -217,7 +217,7 @@ func TestColumnsEqualRows(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v: %v", e, err)
 		}
-		p.InZone(zone)
+		p.SetSettings(expr.Settings{Zone: zone})
 		slow, err := expr.Compile(e)
 		if err != nil {
 			t.Fatal(err)
