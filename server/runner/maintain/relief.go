@@ -46,8 +46,10 @@ func (k *task) FitState(isSlow bool) {
 	for pool.Used() > pool.MaxState() {
 		// all is the size of the shared cache plus the state of all views. Backfills publish no size, because they check their own memory.
 		all := s.o.SharedMemory()
+		resident := all
 		for _, other := range *s.tasks.Load() {
 			all += limit.Bytes(other.Memory.State.Load())
+			resident += limit.Bytes(other.Memory.Resident.Load())
 		}
 		if all <= pool.MaxState() {
 			return
@@ -55,9 +57,10 @@ func (k *task) FitState(isSlow bool) {
 		if s.evictLargest(k) {
 			continue
 		}
-		// The state of a task that is running a step cannot be moved from here. That task calls FitState itself after its step, and may have
-		// state to evict then.
-		if list := s.findSuspendable(all - pool.MaxState()); list != nil {
+		// Other workers suspend views meanwhile, which changes all but not resident. So only resident may decide that a view must stop.
+		if resident <= pool.MaxState() {
+			// The state of a task that is running a step cannot be moved from here. That task calls FitState itself after its step.
+			list, _ := s.byReleasable()
 			if !s.suspendFirst(list, k) {
 				return
 			}
@@ -135,18 +138,8 @@ func (s *scheduler) byEvictable() []*task {
 	return list
 }
 
-// findSuspendable returns the tasks that would free memory if their views were suspended, which moves all their state to disk. The
-// largest comes first. It returns nil unless excess is positive and the tasks together can free that much, because there is no point in
-// sending all views to disk if one must be stopped anyway.
-func (s *scheduler) findSuspendable(excess limit.Bytes) []*task {
-	if excess <= 0 {
-		return nil
-	}
-	list, sum := s.bySize(func(k *task) int64 { return k.Memory.Releasable.Load() })
-	if sum < excess {
-		return nil
-	}
-	return list
+func (s *scheduler) byReleasable() ([]*task, limit.Bytes) {
+	return s.bySize(func(k *task) int64 { return k.Memory.Releasable.Load() })
 }
 
 // suspendFirst moves all state of one view to disk (Task.Suspend). It chooses the first task in list that is not in use, and reports
@@ -172,7 +165,13 @@ func (s *scheduler) EvictIdle() bool {
 	if s.evictLargest(nil) {
 		return true
 	}
-	return s.o.Memory != nil && s.suspendFirst(s.findSuspendable(s.o.Memory.Excess()), nil)
+	if s.o.Memory == nil {
+		return false
+	}
+	// There is no point in sending all views to disk if one must be stopped anyway.
+	excess := s.o.Memory.Excess()
+	list, releasable := s.byReleasable()
+	return excess > 0 && releasable >= excess && s.suspendFirst(list, nil)
 }
 
 // NeedsRoom reports whether the next steps may need more memory than the pool has free. That is assumed whenever a view

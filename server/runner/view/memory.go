@@ -34,9 +34,9 @@ func (v *view) releaseMemory() {
 // memoryUse is what other goroutines know of a task's memory, as of its last step. The sizes are in bytes.
 type memoryUse struct {
 	// State is the size of the state in memory. Evictable is how much Evict would free, and Releasable how much Suspend would free.
-	// Worked estimates the working memory of recent steps.
+	// Resident is what would remain after Suspend. Worked estimates the working memory of recent steps.
 	// Loaded is the size that the state had when it was loaded from a checkpoint.
-	State, Evictable, Releasable, Worked, Loaded atomic.Int64
+	State, Evictable, Releasable, Resident, Worked, Loaded atomic.Int64
 	// Evicted is set if some of the state is on disk. Spared is set if the view is among the last to be stopped for lack of memory.
 	// Partitioned is set if some operator's state is large enough to be divided into partitions by key.
 	Evicted, Spared, Partitioned atomic.Bool
@@ -50,7 +50,9 @@ func (k *Task) noteMemory() {
 	m, v := &k.Memory, cmp.Or(k.v, &view{phase: stopped})
 	m.State.Store(int64(v.account.State()))
 	m.Evictable.Store(int64(v.evictableBytes()))
-	m.Releasable.Store(int64(v.releasableBytes()))
+	releasable := v.releasableBytes()
+	m.Releasable.Store(int64(releasable))
+	m.Resident.Store(int64(v.account.State() - releasable))
 	m.Worked.Store(int64(v.recentWorkMemory))
 	m.Loaded.Store(int64(v.loadedSize))
 	m.Evicted.Store(v.store != nil)
