@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"path/filepath"
@@ -242,13 +243,19 @@ func TestViewThatIsBehindKeepsNoEventsInMemory(t *testing.T) {
 			nodetest.Exec(t, c, "INSERT INTO e SELECT repeat(md5(i::text), 32) FROM generate_series(1, 1000) i")
 		}
 		nodetest.Exec(t, c, "SELECT FROM e LIMIT 1")
-		var stats runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&stats)
-		return limit.Bytes(stats.HeapAlloc)
+		// A merge of column segments holds a row group for a while. Events that are kept would be in every sample.
+		least := uint64(math.MaxUint64)
+		for range 15 {
+			var stats runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&stats)
+			least = min(least, stats.HeapAlloc)
+			time.Sleep(200 * time.Millisecond)
+		}
+		return limit.Bytes(least)
 	}
 	before := liveAfter(30)
-	if grown := liveAfter(120) - before; grown > 60*limit.MiB {
+	if grown := liveAfter(120) - before; grown > 40*limit.MiB {
 		t.Errorf("the heap has grown by %v", grown)
 	}
 	slow.open()
