@@ -28,9 +28,6 @@ var avroTypes = map[row.OID]string{
 // avroLogicalTypes maps the logical types among avroTypes to the types that encode them.
 var avroLogicalTypes = map[string]string{"date": "int", "time-micros": "long", "local-timestamp-micros": "long", "timestamp-micros": "long", "uuid": "string"}
 
-// avroColumnProperty is the property of an Avro field that names the field's column: see field.noted.
-const avroColumnProperty = "miracledb.column"
-
 var avroLanguage = &language{
 	schemaType: schema.Avro,
 	typeOf:     func(oid row.OID) string { return cmp.Or(avroTypes[oid], "string") },
@@ -62,7 +59,7 @@ func avroSchema(topic, name string, fields []field) string {
 			typ = fmt.Sprintf(`{"type":%q,"logicalType":%q}`, encoded, f.typ)
 		}
 		if f.isNoted() {
-			note = fmt.Sprintf(",%q:%s", avroColumnProperty, row.AppendJSONString(nil, f.column))
+			note = fmt.Sprintf(",%q:%s", schema.AvroColumnProperty, row.AppendJSONString(nil, f.column))
 		}
 		if f.isJSON {
 			note += fmt.Sprintf(",%q:true", schema.AvroJSONProperty)
@@ -77,8 +74,9 @@ func avroFields(s *schema.Schema, _ string) (fields []field) {
 	if !ok {
 		return nil
 	}
+	notes := s.Notes()
 	for _, f := range record.Fields() {
-		column, _ := f.Prop(avroColumnProperty).(string)
+		column := notes[f.Name()].Column
 		fields = append(fields, field{column: cmp.Or(column, f.Name()), name: f.Name(), noted: column != "", typ: avroTypeName(f.Type())})
 	}
 	return fields

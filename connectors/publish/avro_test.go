@@ -3,6 +3,7 @@ package publish_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,5 +87,21 @@ func TestJSONComesBack(t *testing.T) {
 		settle(t, c)
 		nodetest.Expect(t, c, "SELECT k, j, j IS NULL, j2, s, as_text FROM in_"+format+" ORDER BY id",
 			nodetest.Text(t, c, "SELECT to_jsonb(k::text), j, j IS NULL, j2, to_jsonb(s), as_text FROM t ORDER BY id"))
+	}
+}
+
+func TestStreamFollowsARewriteOfThePublishedTable(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	for _, format := range []string{"avro", "protobuf", "debezium", "json"} {
+		reads := strings.Replace(format, "debezium", "json", 1)
+		nodetest.Exec(t, c, `CREATE TABLE t (id int PRIMARY KEY, "a b" int, j text)`, `INSERT INTO t VALUES (1, 1, '12')`,
+			fmt.Sprintf(`CREATE TABLE in_%s (id int, "a b" int, j jsonb, twice int GENERATED ALWAYS AS (2 * "a b") STORED) WITH (append_only, format = '%s')`, format, reads),
+			fmt.Sprintf("CREATE PUBLICATION p FOR TABLE t WITH (topic = in_%s, format = '%[1]s')", format))
+		settle(t, c)
+		nodetest.Exec(t, c, `ALTER TABLE t ALTER "a b" TYPE int USING "a b" + 1, ALTER j TYPE jsonb USING jsonb_build_object('n', j)`)
+		settle(t, c)
+		nodetest.Expect(t, c, `SELECT "a b", j, twice FROM in_`+format+` WHERE "a b" = 2`, `2|{"n": "12"}|4`)
+		nodetest.Expect(t, c, "SELECT count(*) FROM in_"+format+"__rejected", "0")
+		nodetest.Exec(t, c, "DROP PUBLICATION p", "DROP TABLE t")
 	}
 }

@@ -5,9 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -82,7 +80,7 @@ func newProtobuf(ctx context.Context, t *target, topic string) (*protobufEncoder
 func protobufSchema(topic, name string, fields []field) string {
 	var imports, body string
 	for _, f := range fields {
-		typ, note := f.typ, ""
+		typ, option, note := f.typ, "", ""
 		if typ == protobufTimestamp {
 			imports, typ = "import \"google/protobuf/timestamp.proto\";\n", "."+typ
 		}
@@ -91,28 +89,23 @@ func protobufSchema(topic, name string, fields []field) string {
 		}
 		if f.isJSON {
 			body += schema.ProtobufJSONComment
+			option = schema.ProtobufJSONOption
 		}
-		body += fmt.Sprintf("  optional %s %s = %d;%s\n", typ, f.name, f.number, note)
+		body += fmt.Sprintf("  optional %s %s = %d%s;%s\n", typ, f.name, f.number, option, note)
 	}
 	return fmt.Sprintf("syntax = \"proto3\";\npackage %s;\n%smessage %s {\n%s}\n", avroName(topic), imports, name, body)
 }
-
-// protobufNote matches a field's name and its quoted column, as protobufSchema writes them.
-var protobufNote = regexp.MustCompile(`(?m)^  optional \S+ (\w+) = \d+; // column (".*")$`)
 
 func protobufFields(s *schema.Schema, name string) (fields []field) {
 	message := s.File.Messages().ByName(protoreflect.Name(name))
 	if message == nil {
 		return nil
 	}
-	columns := map[string]string{}
-	for _, note := range protobufNote.FindAllStringSubmatch(s.Text, -1) {
-		columns[note[1]], _ = strconv.Unquote(note[2]) // any other comment is no note
-	}
+	notes := s.Notes()
 	for i := range message.Fields().Len() {
 		d := message.Fields().Get(i)
 		f := field{name: string(d.Name()), number: int(d.Number()), typ: d.Kind().String()}
-		f.column, f.noted = cmp.Or(columns[f.name], f.name), columns[f.name] != ""
+		f.column, f.noted = cmp.Or(notes[f.name].Column, f.name), notes[f.name].Column != ""
 		if d.Message() != nil {
 			f.typ = string(d.Message().FullName())
 		}

@@ -74,7 +74,7 @@ func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
 	if m.metadata.isKeyOf(rel.Events) {
 		m.keyDefault = defaults[rel.Events.Key]
 	}
-	m.valueSchemas = schemaReaders{writers: w, mapper: m.values}
+	m.valueSchemas = schemaReaders{writers: w, mapper: m.values, readsNotes: rel.Mapping >= catalog.WatermarkSemantics}
 	if rel.Keyed() && c.rowID < 0 {
 		m.keys = mapping.NewKeys(c.schema, o)
 		m.keySchemas = schemaReaders{writers: w, mapper: m.keys.Mapper}

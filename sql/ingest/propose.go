@@ -53,7 +53,7 @@ type proposer struct {
 // Errors: Invalid when neither source has any fields, and those of the log.
 func Propose(ctx context.Context, l log.Log, registry *schemas.Store, topic log.Topic) (Proposal, error) {
 	p := &proposer{survey: mapping.NewSurvey()}
-	p.schemas = schemaReaders{writers: registry, mapper: p.survey.Mapper}
+	p.schemas = schemaReaders{writers: registry, mapper: p.survey.Mapper, readsNotes: true}
 	var records []record.Record
 	err := sample(ctx, l, topic, func(_ int32, r record.Record) {
 		records = append(records, record.Record{Timestamp: r.Timestamp, Key: slices.Clone(r.Key), Value: slices.Clone(r.Value)})

@@ -36,6 +36,8 @@ type schemaReaders struct {
 	writers Writers
 	mapper  *mapping.Mapper
 	before  log.Position
+	// readsNotes is set unless the definition is of an earlier release, which ignores schema.Note.
+	readsNotes bool
 	// known caches the schemas that the current append has named. compiled is kept across appends.
 	known    map[int32]writerSchema
 	compiled map[writerKey]compiledWriter
@@ -94,12 +96,24 @@ func (r *schemaReaders) find(frame []byte, want schema.Type) (*mapping.Writer, [
 		if c.Writer, err = r.compile(x, indexes); err != nil {
 			return nil, nil, err
 		}
+		r.annotate(c.Writer, x.Schema)
 		if r.compiled == nil || len(r.compiled) >= maxWriters {
 			r.compiled = map[writerKey]compiledWriter{}
 		}
 		r.compiled[key] = compiledWriter{c.Writer, len(x.relatives)}
 	}
 	return c.Writer, payload, nil
+}
+
+func (r *schemaReaders) annotate(w *mapping.Writer, s *schema.Schema) {
+	if !r.readsNotes {
+		return
+	}
+	for name, note := range s.Notes() {
+		if note != (schema.Note{}) {
+			w.Annotate(name, note.Column, note.IsJSON)
+		}
+	}
 }
 
 // countFields returns the number of fields of the Avro record or Protobuf message in a frame.
@@ -165,13 +179,13 @@ func (r *schemaReaders) compile(x writerSchema, indexes []int32) (*mapping.Write
 		}
 	}
 	if x.Type == schema.Avro {
-		return r.mapper.Avro(x.Avro, avros).WithJSON(x.JSONFields()), nil
+		return r.mapper.Avro(x.Avro, avros), nil
 	}
 	message, err := x.Message(indexes)
 	if err != nil {
 		return nil, err
 	}
-	return r.mapper.Protobuf(message, files).WithJSON(x.JSONFields()), nil
+	return r.mapper.Protobuf(message, files), nil
 }
 
 // formatOf is the type of schema that a relation's values have, "" for JSON, which needs none.

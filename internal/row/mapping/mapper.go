@@ -154,19 +154,22 @@ type Writer struct {
 	top    *shape
 }
 
-// WithJSON declares that the strings in some fields of the outermost record are JSON, and returns w.
-func (w *Writer) WithJSON(names []string) *Writer {
-	for _, f := range w.top.fields {
-		if !slices.Contains(names, f.name) {
-			continue
-		}
-		for _, s := range append([]*shape{f.shape}, f.shape.branches...) {
-			if s.oid == row.Text {
-				s.logical = logical{meaning: jsonText, as: row.JSONB, standard: true}
-			}
+// Annotate says more about a field of the outermost record than its schema's language can: the name of its column unless that is "", and
+// whether its strings are JSON.
+func (w *Writer) Annotate(name, column string, isJSON bool) {
+	i := slices.IndexFunc(w.top.fields, func(f field) bool { return f.name == name })
+	if i < 0 {
+		return
+	}
+	f := &w.top.fields[i]
+	if column != "" {
+		f.aliases = append(slices.Clip(f.aliases), column)
+	}
+	for _, s := range append([]*shape{f.shape}, f.shape.branches...) {
+		if isJSON && s.oid == row.Text {
+			s.logical = logical{meaning: jsonText, as: row.JSONB, standard: true}
 		}
 	}
-	return w
 }
 
 // Decode reads one payload.
