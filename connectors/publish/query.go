@@ -24,7 +24,8 @@ const maxExpansion = 32 * limit.MiB
 // rowQuery evaluates a published view and a row filter on one row of a stream. The row executor runs the view's plan over an exec.Source that has
 // this one row, so the result is that of SELECT, and one row's results stay together and in order.
 type rowQuery struct {
-	source *catalog.Relation
+	source   *catalog.Relation
+	settings expr.Settings
 	// view is nil if the published relation is a stream with a row filter. filter is nil if it is a view without a row filter.
 	view    *exec.Prepared
 	filter  expr.Predicate
@@ -34,7 +35,7 @@ type rowQuery struct {
 }
 
 func newRowQuery(r *schemachange.Records) (q *rowQuery, err error) {
-	q = &rowQuery{source: r.Source, visible: visibleColumns(r.Source)}
+	q = &rowQuery{source: r.Source, settings: expr.Settings{}.ForView(r.Publication.Semantics), visible: visibleColumns(r.Source)}
 	if r.Query != nil {
 		if q.view, err = exec.Prepare(optimize.Optimize(r.Query)); err != nil {
 			return nil, err
@@ -50,7 +51,7 @@ func newRowQuery(r *schemachange.Records) (q *rowQuery, err error) {
 func (q *rowQuery) evaluate(ctx context.Context, input row.Row) ([]row.Row, error) {
 	q.input, q.rows = input, q.rows[:0]
 	// The present time decides which offset a timetz gets in a named zone.
-	env := expr.At(time.Now(), time.UTC).WithMaxValue(maxExpansion)
+	env := q.settings.At(time.Now()).WithMaxValue(maxExpansion)
 	var err error
 	if q.view != nil {
 		err = q.runView(ctx, env)

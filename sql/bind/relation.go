@@ -74,20 +74,26 @@ func (a *analyzer) unfilled(r *catalog.Relation) bool {
 	return !ok || !before.SameRows(r)
 }
 
-// conflictWith returns the value that a materialized view has for a setting, as a SET statement spells it, if running the view's query in
-// this session could give other values because of that setting. Otherwise it returns "". The styles of output do not count, because
-// drivers change them unasked.
-func (a *analyzer) conflictWith(view *catalog.Relation, query plan.Node) string {
+// conflictWith returns the value that a materialized view has for one of some settings, as a SET statement spells it, if running the view's
+// query in this session could give other rows because of that setting. Otherwise it returns "".
+func (a *analyzer) conflictWith(view *catalog.Relation, query plan.Node, among expr.SettingSet) string {
 	l := a.o.Literals
-	if l == nil || !plan.SettingsRead(query).Has(expr.TimeZone|expr.DateOrder) {
+	if l == nil || !plan.SettingsRead(query).Has(among) {
 		return ""
 	}
 	l.Used = true
-	switch conflicts := plan.ConflictingSettings(view, query, l.Session.Settings()); {
+	session := l.Session.Settings()
+	switch conflicts := among & plan.ConflictingSettings(view, query, session); {
 	case conflicts.Has(expr.TimeZone):
 		return "TIME ZONE '" + cmp.Or(view.TimeZone, "UTC") + "'"
 	case conflicts.Has(expr.DateOrder):
 		return "DateStyle = " + strings.ToUpper(catalog.DateOrders[view.DateOrder()])
+	case conflicts.Has(expr.IntervalStyle):
+		return "IntervalStyle = postgres"
+	case conflicts.Has(expr.OtherStyles) && session.Style.EscapedBytes:
+		return "bytea_output = hex"
+	case conflicts.Has(expr.OtherStyles):
+		return "extra_float_digits = 1"
 	}
 	return ""
 }
@@ -121,7 +127,7 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 		return nil, parse.WithoutPosition(err)
 	}
 	if r.Kind == catalog.MaterializedView {
-		if setting := a.conflictWith(r, n); setting != "" {
+		if setting := a.conflictWith(r, n, expr.AllSettings); setting != "" {
 			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed with %s, and this transaction has changed it", r.Name, setting).
 				WithHint("Commit first, or SET LOCAL %s.", setting)
 		}
@@ -148,7 +154,8 @@ func (a *analyzer) mergedView(r *catalog.Relation, alias string, inner *analyzer
 	if n, err = dist.MergedQuery(scan, optimize.WithPartials(n), a.o.Catalog); err != nil {
 		return nil, err
 	}
-	if setting := a.conflictWith(r, n); setting != "" {
+	// The reader's styles of output apply to the merge, because drivers change them unasked.
+	if setting := a.conflictWith(r, n, expr.TimeZone|expr.DateOrder); setting != "" {
 		return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is merged from its shards with %s", r.Name, setting).
 			WithHint("SET %s, or leave the expressions over the view's groups to the query.", setting)
 	}

@@ -35,16 +35,10 @@ func Corrected(e Expr) bool {
 	return false
 }
 
-// CorrectedLately reports whether catalog.WatermarkSemantics may have changed the value of e itself. That is so for right() with the length
-// math.MinInt32, and for whatever may convert a value to timetz. Corrections that only turn a value into an error do not count.
+// CorrectedLately reports whether catalog.WatermarkSemantics may have changed the value of e itself. That is so only for right() with the
+// length math.MinInt32. Corrections that turn a value into an error do not count.
 func CorrectedLately(e Expr) bool {
-	if row.ScalarOf(e.Type().OID) == row.TimeTZ && SettingsRead(e).Has(TimeZone) {
-		return true
-	}
 	call, ok := e.(*Call)
-	if ok && call.Func.Routine != nil {
-		return SettingsRead(e).Has(TimeZone)
-	}
 	if !ok || call.Func.Name != "right" {
 		return false
 	}

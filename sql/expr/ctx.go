@@ -30,9 +30,7 @@ type Ctx struct {
 	Run func(ctx *Ctx, p Subplan, emit func(row.Row) (bool, error)) error
 	// In answers "values IN (p)" from a hash table; known is false when the rows of Run must be compared. It may be nil.
 	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
-	// missing is the oldest version of the rules that must not be applied, or 0 if all apply. A definition that an earlier release has
-	// stored keeps the results of that release, so that a replay computes the same rows.
-	missing catalog.Semantics
+	rules
 	// Places remembers the keys from which ctid values were computed. It may be nil.
 	Places *RowPlaces
 	// Env answers what only a session knows: settings, names, privileges. Nil in views and in constraints.
@@ -41,6 +39,16 @@ type Ctx struct {
 	Sealed any
 	// Meter counts the work of the routine that is running, or is nil.
 	Meter Meter
+}
+
+// rules are the differences between the releases that have stored definitions.
+type rules struct {
+	// missing is the oldest version of the rules that must not be applied, or 0 if all apply. A definition that an earlier release has
+	// stored keeps the results of that release, so that a replay computes the same rows.
+	missing catalog.Semantics
+	// checksOffsets is set where withPresentOffset may fail. It is never set for the expressions of a table, because an upgrade gives every
+	// table the newest rules, and must not make its writes fail.
+	checksOffsets bool
 }
 
 // InZone returns a Ctx without a session or a clock, as a view has. A nil zone is UTC.
@@ -52,7 +60,7 @@ func At(now time.Time, zone *time.Location) *Ctx {
 }
 
 // ForDefinition returns the Ctx of a relation's checks, generated columns and index expressions, which a replay computes again.
-func ForDefinition(r *catalog.Relation) *Ctx { return &Ctx{missing: r.FirstMissing()} }
+func ForDefinition(r *catalog.Relation) *Ctx { return &Ctx{rules: rules{missing: r.FirstMissing()}} }
 
 // WithStyle sets how dates and intervals are read and written, and returns c.
 func (c *Ctx) WithStyle(dates row.DateOrder, style row.Style) *Ctx {

@@ -18,14 +18,14 @@ type Settings struct {
 	Zone  *time.Location
 	Dates row.DateOrder
 	Style row.Style
-	// missing is Ctx.missing.
-	missing catalog.Semantics
+	rules
 }
 
-// ForView returns the settings of a view with the given version of the rules. The corrections before catalog.WatermarkSemantics apply to
+// ForView returns the settings of a view or publication with the given version of the rules. The corrections before catalog.WatermarkSemantics apply to
 // all views.
-func (s Settings) ForView(rules catalog.Semantics) Settings {
-	if rules < catalog.WatermarkSemantics {
+func (s Settings) ForView(version catalog.Semantics) Settings {
+	s.checksOffsets = version >= catalog.WatermarkSemantics
+	if version < catalog.WatermarkSemantics {
 		s.missing = catalog.WatermarkSemantics
 	}
 	return s
@@ -36,7 +36,7 @@ func (s Settings) Location() *time.Location { return cmp.Or(s.Zone, time.UTC) }
 
 // Ctx returns a Ctx with these settings, and without a session or a clock.
 func (s Settings) Ctx() *Ctx {
-	return &Ctx{Location: s.Location(), Dates: s.Dates, Style: s.Style, missing: s.missing}
+	return &Ctx{Location: s.Location(), Dates: s.Dates, Style: s.Style, rules: s.rules}
 }
 
 // At is Ctx for a statement that begins at a given time.
@@ -48,7 +48,7 @@ func (s Settings) At(now time.Time) *Ctx {
 
 // Settings returns the settings by which c computes.
 func (c *Ctx) Settings() Settings {
-	return Settings{Zone: c.Location, Dates: c.Dates, Style: c.Style, missing: c.missing}
+	return Settings{Zone: c.Location, Dates: c.Dates, Style: c.Style, rules: c.rules}
 }
 
 // SettingSet names some of the settings.
@@ -63,9 +63,12 @@ const (
 	IntervalStyle
 	// OtherStyles are extra_float_digits and bytea_output.
 	OtherStyles
+	// Today is the date from which a timetz takes the offset of its zone. It is not among Settings, and no index has it.
+	Today
 
-	styles      = IntervalStyle | OtherStyles
-	allSettings = TimeZone | DateOrder | styles
+	styles = IntervalStyle | OtherStyles
+	// AllSettings has every field of Settings.
+	AllSettings = TimeZone | DateOrder | styles
 )
 
 // Has reports whether the set has any of the given settings.
@@ -94,8 +97,8 @@ func SettingsOfType(oid row.OID) SettingSet {
 	case row.TimestampTZ:
 		return TimeZone | DateOrder
 	case row.TimeTZ:
-		return TimeZone
-	case row.Date, row.Timestamp:
+		return TimeZone | DateOrder | Today
+	case row.Date, row.Timestamp, row.Time: // The text of a time may begin with a date.
 		return DateOrder
 	case row.Interval:
 		return IntervalStyle
@@ -108,7 +111,7 @@ func SettingsOfType(oid row.OID) SettingSet {
 // settingsOfValue is SettingsOfType, but allows for the fields of a record, which may be of any type.
 func settingsOfValue(t row.Type) SettingSet {
 	if row.ScalarOf(t.OID) == row.Record {
-		return allSettings
+		return AllSettings
 	}
 	return SettingsOfType(t.OID)
 }
@@ -154,7 +157,7 @@ func settingsOfCast(from, to row.Type) SettingSet {
 	if from.OID == to.OID {
 		return 0
 	}
-	return (settingsOfValue(from)|settingsOfValue(to))&TimeZone | settingsOfText(from, to)
+	return settingsOfValue(from)&TimeZone | settingsOfValue(to)&(TimeZone|Today) | settingsOfText(from, to)
 }
 
 // settingsOfText returns the styles by which a value of one type is read as another if the first is text, or written if the second is.
@@ -170,7 +173,7 @@ func settingsOfText(from, to row.Type) SettingSet {
 
 // SettingsOfCall returns the settings on which the result of a function, aggregate or operator may depend.
 func SettingsOfCall(f *Func, args []Expr, result row.Type) SettingSet {
-	read := TimeZone.only(callReadsZone(f, args, result))
+	read := (TimeZone | SettingsOfType(result.OID)&Today).only(callReadsZone(f, args, result))
 	if f.Routine != nil {
 		read |= f.Routine.Reads
 	} else if f.Volat == Immutable || f.Name == "to_date" || f.Name == "to_timestamp" { // These two follow their template.

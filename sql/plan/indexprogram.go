@@ -28,7 +28,7 @@ func (p *IndexProgram) Serves(x *catalog.Index, hasDefaults func(expr.SettingSet
 			return false
 		}
 		reads := p.reads[-1-place]
-		return p.hasUnstableCast[-1-place] || reads != 0 && !hasDefaults(reads)
+		return p.hasUnstableCast[-1-place] || reads.Has(expr.Today) || reads != 0 && !hasDefaults(reads)
 	}
 	return !differs(x.Where) && !slices.ContainsFunc(x.Columns, differs)
 }

@@ -104,6 +104,7 @@ func (d *definer) checkMember(p *catalog.Publication, m *catalog.Member) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q needs a key to be published to the compacted topic %q", plan.Relation.Name, m.Topic).
 			WithHint("Name its columns with the option key.")
 	}
+	d.s.warnOfIgnoredSettings(plan)
 	if column := plan.findNullableKeyColumn(); column != nil {
 		d.s.warn(codes.Warning, "the key column %q of %q may be NULL, and the updates and deletes of such rows cannot be told apart: declare it NOT NULL, or add the primary key to key",
 			column.Name, plan.Relation.Name)

@@ -213,6 +213,16 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 	return nil
 }
 
+// warnOfIgnoredSettings warns if a published view may give this session other values than it gives the publication.
+func (s *Changer) warnOfIgnoredSettings(r *Records) {
+	format := s.session.Format()
+	changed := expr.Settings{Zone: format.Location, Dates: format.Dates}.Differences(expr.Settings{})
+	if r.Query != nil && plan.SettingsRead(r.Query).Has(changed) {
+		s.warn(codes.Warning, "publication %q computes view %q in UTC and reads dates with the month first, unlike this session: publish a materialized view to keep these settings",
+			r.Publication.Name, r.Relation.Name)
+	}
+}
+
 // warnOfRenamedKey warns if the keys of a member's records are JSON objects, and a statement has renamed one of their fields.
 func (s *Changer) warnOfRenamedKey(p *catalog.Publication, m *catalog.Member, before *catalog.Snapshot) {
 	was, existed := before.ByID(m.Published())

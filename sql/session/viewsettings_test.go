@@ -56,7 +56,7 @@ func TestPublicationUsesThePresentOffsetOfAZone(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT _value::jsonb ->> 'z' FROM p", "19:00:00+09")
 }
 
-func TestDefinitionsRefuseAnOffsetThatDependsOnTheDate(t *testing.T) {
+func TestViewsRefuseAnOffsetThatDependsOnTheDate(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE e (t time, z timetz, zone text) WITH (append_only)", "INSERT INTO e VALUES ('10:00', '10:00+00', 'Europe/Rome')",
@@ -64,13 +64,12 @@ func TestDefinitionsRefuseAnOffsetThatDependsOnTheDate(t *testing.T) {
 		"CREATE MATERIALIZED VIEW tokyo WITH (time_zone = 'Asia/Tokyo') AS SELECT t::timetz AS a, t::text::timetz AS b FROM e",
 		"CREATE VIEW paris AS SELECT z AT TIME ZONE 'Europe/Paris' FROM e",
 		"CREATE FUNCTION moved(z timetz, zone text) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN z AT TIME ZONE zone; END$$",
-		"CREATE TABLE g (z timetz, zone text, local text GENERATED ALWAYS AS (moved(z, zone)) STORED)", "INSERT INTO g VALUES ('10:00+00', 'Asia/Tokyo')",
-		"CREATE TABLE x (z timetz, zone text)", "CREATE INDEX ON x (moved(z, zone))")
+		"CREATE TABLE x (z timetz, zone text)", "CREATE INDEX ON x (moved(z, zone))",
+		"INSERT INTO x SELECT timetz '00:00+00' + i * interval '1 s', 'Europe/Rome' FROM generate_series(1, 3000) i", "ANALYZE x")
+	nodetest.Expect(t, c, "SELECT count(*) FROM x WHERE moved(z, zone) = moved('00:00:05+00', 'Europe/Rome')", "1")
+	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW m WITH (time_zone = 'Africa/Casablanca') AS SELECT t::timetz FROM e", "0A000")
 	nodetest.Expect(t, c, "TABLE fixed", "10:00:00+00|12:00:00+02|13:00:00+03")
 	nodetest.Expect(t, c, "TABLE tokyo", "10:00:00+09|10:00:00+09")
-	nodetest.Expect(t, c, "SELECT local FROM g", "19:00:00+09")
-	nodetest.Refused(t, c, "INSERT INTO g VALUES ('10:00+00', 'Europe/Rome')", "0A000")
-	nodetest.Refused(t, c, "INSERT INTO x VALUES ('10:00+00', 'Europe/Rome')", "0A000")
 	nodetest.Exec(t, c, "SET TIME ZONE 'Europe/Berlin'", "CREATE TABLE checked (t time, z timetz, CHECK (t < z))", "INSERT INTO checked VALUES ('10:00', '20:00+00')")
 	for i, query := range []string{
 		"TABLE paris", "SELECT z AT TIME ZONE zone FROM e", "SELECT moved(z, zone) FROM e", "SELECT t = z FROM e", "SELECT t::text::timetz FROM e",
@@ -118,6 +117,19 @@ func TestViewKeepsOnlyTheSettingsThatItReads(t *testing.T) {
 	nodetest.Refused(t, c, "ALTER MATERIALIZED VIEW v SET (date_order = 'dmy')", "0A000")
 	nodetest.Exec(t, c, "BEGIN", "CREATE MATERIALIZED VIEW w WITH (date_order = 'ymd') AS SELECT s::date FROM t")
 	nodetest.Refused(t, c, "TABLE w", "0A000")
+	for _, setting := range []string{"IntervalStyle = iso_8601", "bytea_output = escape", "extra_float_digits = 0"} {
+		nodetest.Exec(t, c, "ROLLBACK", "BEGIN", "SET "+setting, "CREATE MATERIALIZED VIEW w AS SELECT concat(s::bytea, id * interval '1 s', sqrt(id)) FROM t")
+		nodetest.Refused(t, c, "TABLE w", "0A000")
+	}
+}
+
+func TestDateOrderReachesTimesAndInitialStates(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "SET DateStyle = DMY", "CREATE TABLE t (s text)", "INSERT INTO t VALUES ('13/07/2023 10:00 Europe/Paris')",
+		"CREATE MATERIALIZED VIEW a AS SELECT s::timetz FROM t", "CREATE MATERIALIZED VIEW b AS SELECT s::time FROM t",
+		"CREATE FUNCTION later(d date, s text) RETURNS date IMMUTABLE RETURN d + 1", "CREATE AGGREGATE days(text) (sfunc = later, stype = date, initcond = '01/02/2003')")
+	nodetest.Expect(t, c, "SELECT (TABLE a), (TABLE b), days(s) FROM t", "10:00:00+02|10:00:00|2003-02-02")
 }
 
 func TestRowThatPassedACheckInAnotherDateOrderSurvivesAReplay(t *testing.T) {

@@ -26,7 +26,7 @@ func KeyText(rel *catalog.Relation, columns []int, r row.Row) string {
 		if n > 0 {
 			names, values = append(names, ", "...), append(values, ", "...)
 		}
-		names = append(names, rel.NameOf(i)...)
+		names = append(names, catalog.WithoutQualifiers(rel.NameOf(i))...)
 		values = row.AppendText(values, rel.TypeOf(i), rel.Value(i, r))
 	}
 	return "Key (" + string(names) + ")=(" + string(values) + ")"

@@ -155,6 +155,9 @@ const routineQualifier = "routine "
 
 var storedCall = regexp.MustCompile(`"routine ([0-9]+)"\.((?:"[^"]*")+|[^\s("]+)`)
 
+// WithoutQualifiers returns a stored text for a message, with each routine under its bare name.
+func WithoutQualifiers(text string) string { return storedCall.ReplaceAllString(text, "$2") }
+
 // Qualifier is what a stored text has in the place of the routine's schema.
 func (r *Routine) Qualifier() string { return routineQualifier + strconv.FormatUint(uint64(r.ID), 10) }
 

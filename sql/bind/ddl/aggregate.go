@@ -95,7 +95,7 @@ func (a *checker) resolveFold(r *catalog.Routine) error {
 	case step.Typ.CatalogOID() != types[0].CatalogOID():
 		err = errs.SQL(codes.DatatypeMismatch, "return type of transition function %s is not %s", step.Func.Name, types[0])
 	case fold.Initial != nil && !expr.Polymorphic(fold.State):
-		_, err = row.ParseText(types[0], *fold.Initial)
+		err = a.readInitial(types[0], fold.Initial)
 	case fold.Initial == nil && step.Func.Strict && !inputFitsState:
 		err = invalidRoutine("must not omit initial value when transition function is strict and transition type is not compatible with input type")
 	}
@@ -128,4 +128,18 @@ func (a *checker) supportFunction(name *string, args ...row.Type) (*expr.Call, e
 		*name = call.Func.Routine.StoredName
 	}
 	return call, err
+}
+
+// readInitial checks the initial state of an aggregate. The text is later read with the default settings, so it is respelled if the
+// session's settings give it another value.
+func (a *checker) readInitial(state row.Type, text *string) error {
+	session := a.Settings()
+	v, err := row.Format{Location: session.Zone, Dates: session.Dates, Style: session.Style}.ParseText(state, *text)
+	if err != nil {
+		return err
+	}
+	if byDefault, err := row.ParseText(state, *text); err != nil || byDefault.Text(state) != v.Text(state) {
+		*text = v.Text(state)
+	}
+	return nil
 }
