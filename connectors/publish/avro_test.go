@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sr"
 
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
@@ -94,14 +95,37 @@ func TestStreamFollowsARewriteOfThePublishedTable(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	for _, format := range []string{"avro", "protobuf", "debezium", "json"} {
 		reads := strings.Replace(format, "debezium", "json", 1)
-		nodetest.Exec(t, c, `CREATE TABLE t (id int PRIMARY KEY, "a b" int, j text)`, `INSERT INTO t VALUES (1, 1, '12')`,
-			fmt.Sprintf(`CREATE TABLE in_%s (id int, "a b" int, j jsonb, twice int GENERATED ALWAYS AS (2 * "a b") STORED) WITH (append_only, format = '%s')`, format, reads),
+		nodetest.Exec(t, c, `CREATE TABLE t (id int PRIMARY KEY, "a b" int, j text, a_b int)`, `INSERT INTO t VALUES (1, 1, '12', 7), (2, 5, '', 8)`,
+			fmt.Sprintf(`CREATE TABLE in_%s (id int, "a b" int, j jsonb, a_b int, z int DEFAULT 9,
+				twice int GENERATED ALWAYS AS (2 * "a b") STORED, CHECK ("a b" < 6)) WITH (append_only, format = '%s')`, format, reads),
 			fmt.Sprintf("CREATE PUBLICATION p FOR TABLE t WITH (topic = in_%s, format = '%[1]s')", format))
 		settle(t, c)
 		nodetest.Exec(t, c, `ALTER TABLE t ALTER "a b" TYPE int USING "a b" + 1, ALTER j TYPE jsonb USING jsonb_build_object('n', j)`)
 		settle(t, c)
-		nodetest.Expect(t, c, `SELECT "a b", j, twice FROM in_`+format+` WHERE "a b" = 2`, `2|{"n": "12"}|4`)
-		nodetest.Expect(t, c, "SELECT count(*) FROM in_"+format+"__rejected", "0")
+		nodetest.Expect(t, c, `SELECT "a b", j, a_b, z, twice FROM in_`+format+` WHERE "a b" IN (2, 6)`, `2|{"n": "12"}|7|9|4`)
+		nodetest.Expect(t, c, "SELECT count(*) FROM in_"+format+"__rejected", "1")
 		nodetest.Exec(t, c, "DROP PUBLICATION p", "DROP TABLE t")
 	}
+}
+
+func TestStreamRejectsARecordOfALargeRewrite(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, n int, note text)", "INSERT INTO t SELECT i, 0, repeat(md5(i::text), 8) FROM generate_series(1, 100000) i",
+		"CREATE TABLE e (id int, n int CHECK (n <> 77), note text) WITH (append_only, format = 'avro')", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = e, format = 'avro', copy_data = false)")
+	settle(t, c)
+	nodetest.Exec(t, c, "ALTER TABLE t ALTER n TYPE int USING id")
+	nodetest.Expect(t, c, "SELECT count(*), (TABLE v), (SELECT count(*) FROM e__rejected) FROM e", "99999|99999|1")
+	s.CheckReplay(t)
+}
+
+func TestRewriteAddsAColumnBesideOneThatNamesTheTopic(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k text, gone int, n int)", "INSERT INTO t VALUES (1, 'a', 2, 3)",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'p_{column}', topic_column = 'k', format = 'debezium', copy_data = true)")
+	settle(t, c)
+	nodetest.Exec(t, c, "ALTER TABLE t DROP gone, ADD q serial, ADD r serial")
+	nodetest.Expect(t, c, "SELECT _value::jsonb -> 'before', _value::jsonb -> 'after' FROM p_a WHERE _offset > 0 AND _value::jsonb ->> 'op' = 'u'",
+		`{"n": 3, "id": 1, "gone": 2}|{"n": 3, "q": 1, "r": 1, "id": 1}`)
 }

@@ -43,6 +43,7 @@ func (p *Publisher) Difference(ctx context.Context, r schemachange.Rewrite) (sch
 	if d.new, err = j.newTarget(r.After, r.Member); err != nil {
 		return nil, err
 	}
+	d.new.former = d.old
 	d.new.authority = r.Old // The new table is not committed, so its caller has checked the privileges on it.
 	for _, t := range []*target{d.old, d.new} {
 		if !r.Member.Routes() {

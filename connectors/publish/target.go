@@ -2,6 +2,7 @@ package publish
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -62,6 +63,8 @@ type target struct {
 	own, headers []record.Header
 	at           log.Position
 	key, buffer  []byte
+	// former is set in a rewrite. It is the target of the old table, whose columns the old row of an update has.
+	former *target
 }
 
 // destination is one topic of a target, with the encoder for its subjects.
@@ -386,11 +389,12 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 
 // encodeValue returns the value of a change's record, or nil for a null value. The value is valid until the next call.
 func (t *target) encodeValue(e encoder, c *feed.Change, now int64) (value []byte, err error) {
+	former := cmp.Or(t.former, t)
 	switch {
-	case t.records.Bare < 0 && t.value == nil:
+	case t.records.Bare < 0 && t.value == nil && former.value == nil:
 		value, err = e.value(t.buffer[:0], c, now)
 	case t.records.Bare < 0:
-		value, err = e.value(t.buffer[:0], &feed.Change{Op: c.Op, Before: t.project(c.Before), After: t.project(c.After), Position: c.Position}, now)
+		value, err = e.value(t.buffer[:0], &feed.Change{Op: c.Op, Before: former.project(c.Before), After: t.project(c.After), Position: c.Position}, now)
 	case c.After != nil:
 		if v, column := t.valueOf(c.After, t.records.Bare); !v.IsNull() {
 			value = ingest.AppendBare(t.buffer[:0], column.Type, v)

@@ -19,6 +19,7 @@ func Appended(ctx context.Context, l log.Log, rel *catalog.Relation, codec *Code
 	a := appendedReader{log: l, rel: rel, codec: codec, fn: fn}
 	if codec != nil {
 		a.committed = NewCommitted(rel)
+		a.committed.Codec = func() (*Codec, error) { return codec, nil }
 	}
 	for at := from; at.Less(to); {
 		entries, err := l.ReadFrom(ctx, at, readBytes)

@@ -29,6 +29,10 @@ type Reader interface {
 // One goroutine uses it at a time.
 type Committed struct {
 	Relation *catalog.Relation
+	// Codec returns the reader of the records with publishedHeader. If it is nil, they are rejected.
+	Codec func() (*Codec, error)
+	// published is the result of Codec for the batches that are being read, or nil.
+	published *Codec
 	// fullDecoder reads every column from the JSON. partialDecoder leaves out headerColumns, such as enums, whose exact values are in valuesHeader.
 	fullDecoder, partialDecoder *jsonrow.Decoder
 	key                         *jsonrow.KeyDecoder
@@ -71,28 +75,33 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 // Decode implements Reader.
 func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 	d := &Decoded{}
+	c.published = nil
 	return d, c.it.Each(batches, func(index int32, r record.Record) error {
-		ch, reason := c.decodeChange(r, at)
-		ch.Index = index
+		borrowed, reason, err := c.decode(r, at)
 		if reason != "" {
 			d.Faults = append(d.Faults, NewFault(index, r, reason))
-		} else {
+		} else if borrowed != nil {
+			ch := c.newChange(r, borrowed)
+			ch.Index = index
 			d.Changes = append(d.Changes, ch)
 		}
-		return nil
+		return err
 	})
 }
 
-// Change returns what one record of a table does, or the reason why it is rejected.
+// Change returns what one record of SQL's own does, or the reason why it is rejected.
 func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
-	return c.decodeChange(r, Place{})
-}
-
-func (c *Committed) decodeChange(r record.Record, at Place) (_ RecordChange, reason string) {
-	borrowed, reason := c.decodeRow(r, at)
+	if isPublished(&r) {
+		return RecordChange{}, reasonPublished
+	}
+	borrowed, reason := c.decodeRow(r, Place{})
 	if reason != "" {
 		return RecordChange{}, reason
 	}
+	return c.newChange(r, borrowed), ""
+}
+
+func (c *Committed) newChange(r record.Record, borrowed row.Row) RecordChange {
 	ch := RecordChange{Relation: c.Relation}
 	if table := c.Relation.AsTable(); table.Keyed() {
 		ch.Key = rows.Key(nil, table, borrowed)
@@ -103,24 +112,55 @@ func (c *Committed) decodeChange(r record.Record, at Place) (_ RecordChange, rea
 			ch.Row[i] = row.Own(v)
 		}
 	}
-	return ch, ""
+	return ch
 }
 
 // DecodeColumns implements Reader.
 func (c *Committed) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
+	c.published = nil
 	err = c.it.Each(batches, func(index int32, r record.Record) error {
-		borrowed, reason := c.decodeRow(r, at)
-		if reason == "" {
+		borrowed, reason, err := c.decode(r, at)
+		if reason == "" && borrowed != nil {
 			reason = c.placement.fault(borrowed, at.Partition)
 		}
 		if reason != "" {
 			faults = append(faults, NewFault(index, r, reason))
-		} else if r.Value != nil { // the tombstone of an erased event adds no row
+		} else if borrowed != nil && r.Value != nil { // the tombstone of an erased event adds no row
 			b.AppendRow(borrowed)
 		}
-		return nil
+		return err
 	})
 	return faults, err
+}
+
+const reasonPublished = "the record is a publication's"
+
+// decode is decodeRow for any record of SQL's transaction. The row is nil if the record has no effect.
+func (c *Committed) decode(r record.Record, at Place) (_ row.Row, reason string, _ error) {
+	if !isPublished(&r) {
+		into, reason := c.decodeRow(r, at)
+		return into, reason, nil
+	}
+	if c.Codec == nil {
+		return nil, reasonPublished, nil
+	}
+	if c.published == nil {
+		codec, err := c.Codec()
+		if err != nil {
+			return nil, err.Error(), nil
+		}
+		codec.begin(at)
+		c.published = codec
+	}
+	codec := c.published
+	into, effect, reason := codec.decode(r, at)
+	if err := codec.takeRegistryErr(); err != nil || effect == skipsRecord {
+		return nil, "", err
+	}
+	if reason == "" {
+		reason = codec.system.fill(into, &r, at)
+	}
+	return into, reason, nil
 }
 
 // decodeRow reads a record's row, or a tombstone's key columns, into memory that the next call reuses. A record is rejected if its writer has

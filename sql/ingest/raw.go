@@ -1,6 +1,8 @@
 package ingest
 
 import (
+	"slices"
+
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
@@ -35,6 +37,15 @@ func RawRecord(p log.Partition, timestamp int64, key, value []byte, headers []re
 		list = append(list, ownBytes(h.Key), ownBytes(h.Value))
 	}
 	return row.Row{ownBytes(p.Topic[:]), row.NewInt(int64(p.Index)), ownBytes(key), ownBytes(value), row.NewList(list), row.NewInt(timestamp)}
+}
+
+// MarkPublished returns the headers of a raw record that a stream must read as it reads a producer's.
+func MarkPublished(headers []record.Header) []record.Header {
+	return append(slices.Clip(headers), record.Header{Key: []byte(publishedHeader), Value: []byte{}})
+}
+
+func isPublished(r *record.Record) bool {
+	return slices.ContainsFunc(r.Headers, func(h record.Header) bool { return string(h.Key) == publishedHeader })
 }
 
 func ownBytes(b []byte) row.Value {

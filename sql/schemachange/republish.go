@@ -89,28 +89,7 @@ func (s *Changer) prepareDifference(ctx context.Context, r Rewrite) (Difference,
 	if err := MayFollow(r.After, owner, r.New); err != nil {
 		return nil, err
 	}
-	p := r.Publication
-	if sendsNothing := r.Only && !p.Publishes("update") && !p.Publishes("delete"); !sendsNothing && r.Member.Topic != "" && !r.Member.Routes() {
-		d := &definer{s: s, ctx: ctx}
-		if err := checkReadsAsSQL(p, d.topicRelation(r.Member.Topic)); err != nil {
-			return nil, err
-		}
-	}
 	return s.db.o.Publisher.Difference(ctx, r)
-}
-
-// checkReadsAsSQL fails if a stream could not take a publication's records from a SQL transaction. It reads all records of such a
-// transaction as rows that SQL has checked and completed, and has written as JSON. reader is the topic's relation, or nil.
-func checkReadsAsSQL(p *catalog.Publication, reader *catalog.Relation) error {
-	if reader == nil || reader.Kind != catalog.Stream {
-		return nil
-	}
-	isComputed := func(c catalog.Column) bool { return c.Generated != "" || c.Domain != nil }
-	hasRules := reader.Events != nil || len(reader.Checks) > 0 || slices.ContainsFunc(reader.Columns, isComputed)
-	if p.Option("format") == "json" && !hasRules {
-		return nil
-	}
-	return errs.SQL(codes.FeatureNotSupported, "stream %q cannot read the records of a rewrite", reader.Name)
 }
 
 // noteTruncation comes before the rewrite of a table.
@@ -143,9 +122,8 @@ func (s *Changer) publishRewrite(ctx context.Context, m *catalog.Member) (failed
 	r.Old, _ = r.Before.ByID(m.Continues)
 	r.New, _ = s.snapshot().ByID(m.Relation)
 	r.Write = func(p log.Partition, timestamp int64, key, value []byte, headers ...record.Header) {
-		if failed == nil { // A row may name its own topic.
-			reader, _ := s.snapshot().ByTopic(p.Topic)
-			failed = checkReadsAsSQL(r.Publication, reader)
+		if reader, ok := s.snapshot().ByTopic(p.Topic); ok && reader.Kind == catalog.Stream && s.db.current() {
+			headers = ingest.MarkPublished(headers)
 		}
 		if failed == nil {
 			failed = tx.Write(txn.Change{Relation: ingest.RawRecords, New: ingest.RawRecord(p, timestamp, key, value, headers)})

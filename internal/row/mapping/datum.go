@@ -99,7 +99,9 @@ type field struct {
 	name string
 	// aliases are its names in other versions of the schema.
 	aliases []string
-	shape   *shape
+	// column is the name of the column from which the field was published, or "".
+	column string
+	shape  *shape
 	// binding is cached here: a shape belongs to one Mapper.
 	binding binding
 	bound   bool

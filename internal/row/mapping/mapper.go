@@ -162,9 +162,7 @@ func (w *Writer) Annotate(name, column string, isJSON bool) {
 		return
 	}
 	f := &w.top.fields[i]
-	if column != "" {
-		f.aliases = append(slices.Clip(f.aliases), column)
-	}
+	f.column = column
 	for _, s := range append([]*shape{f.shape}, f.shape.branches...) {
 		if isJSON && s.oid == row.Text {
 			s.logical = logical{meaning: jsonText, as: row.JSONB, standard: true}

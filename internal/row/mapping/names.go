@@ -89,6 +89,11 @@ func (m *Mapper) bind(f *field, name string) binding {
 	}
 	if !f.bound {
 		f.binding, f.bound = m.lookup(name), true
+		if noted := m.lookup(f.column); f.column != "" && noted.rank != rankNone {
+			f.binding.column, f.binding.rank = noted.column, noted.rank
+		} else if f.column != "" { // The field's name may be that of another column, whose own field must win.
+			f.binding.rank = min(f.binding.rank, rankAlias)
+		}
 		for _, alias := range f.aliases {
 			if b := m.lookup(alias); f.binding.rank == rankNone && b.rank != rankNone {
 				f.binding.column, f.binding.rank = b.column, rankAlias

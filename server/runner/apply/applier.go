@@ -379,6 +379,7 @@ func (a *Applier) readerOf(rel *catalog.Relation) ingest.Reader {
 		c := a.sqlReaders[rel.ID]
 		if c == nil || c.Relation != rel {
 			c = ingest.NewCommitted(rel)
+			c.Codec = func() (*ingest.Codec, error) { return a.codecOf(rel) }
 			a.sqlReaders[rel.ID] = c
 		}
 		return c

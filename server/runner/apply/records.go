@@ -141,7 +141,7 @@ func (a *Applier) readEffects(ctx context.Context, e *log.Entry, wanted func(log
 // Those records then need decoding only for what the heap stores, which is the rejected records and the events of a keyed stream. The Applier
 // that writes the stream's heap rows does that, usually in a background job.
 func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool) {
-	mayReject := !a.fromSQL
+	mayReject := !a.fromSQL || definesRelations(e) && a.isPublishedTo(rel)
 	if runsInBackground := a.background == nil; runsInBackground {
 		return (mayReject || rel.Events != nil) && a.owns(rel.ID)
 	}
@@ -157,6 +157,13 @@ func (a *Applier) beginStream(rel *catalog.Relation, e *log.Entry) (decodes bool
 		a.deferRejected(rel)
 	}
 	return rel.Events != nil && a.owns(rel.ID)
+}
+
+// isPublishedTo reports whether a publication may write to a stream's topic. The rewrite of its table then adds records to SQL's commit,
+// which the stream may reject.
+func (a *Applier) isPublishedTo(stream *catalog.Relation) bool {
+	writesTo := func(m *catalog.Member) bool { return m.Topic == stream.TopicName || m.Routes() }
+	return len(a.o.Catalog.Current().Members(writesTo)) > 0
 }
 
 // skipReplayedTransaction handles the commit of a large SQL transaction in a replay, when the heap has its rows already. It only lists the
