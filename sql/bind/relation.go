@@ -128,7 +128,7 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 	}
 	if r.Kind == catalog.MaterializedView {
 		if setting := a.conflictWith(r, n, expr.AllSettings); setting != "" {
-			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed with %s, and this transaction has changed it", r.Name, setting).
+			return nil, errs.SQL(codes.FeatureNotSupported, "materialized view %q is computed with %s, so a transaction that has changed the view can read it only with that setting", r.Name, setting).
 				WithHint("Commit first, or SET LOCAL %s.", setting)
 		}
 		n = optimize.WithPartials(n)

@@ -12,6 +12,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -144,6 +146,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 			return err
 		}
 		d.noteSpace(r)
+		d.warnOfMissingClock(r)
 		r.Version = d.s.snapshot().Version(r.ID) + 1
 		next, err := d.s.snapshot().With(r)
 		if err != nil {
@@ -292,4 +295,33 @@ func clone(rel *catalog.Relation) *catalog.Relation {
 	c := *rel
 	c.Indexes, c.Checks, c.ForeignKeys = slices.Clone(rel.Indexes), slices.Clone(rel.Checks), slices.Clone(rel.ForeignKeys)
 	return &c
+}
+
+// warnOfMissingClock warns of a new generated column or check that may convert a value to timetz. A replay must repeat its result, so it
+// cannot know which offset a zone has today.
+func (d *definer) warnOfMissingClock(r *catalog.Record) {
+	if r.Dropped || r.Relation == nil || !hasRecords(r.Relation) {
+		return
+	}
+	var known []bind.Text
+	if old, exists := d.s.snapshot().ByID(r.ID); exists {
+		_, known = bind.Texts(old)
+	}
+	_, texts := bind.Texts(r.Relation)
+	for _, t := range texts {
+		isKnown := slices.ContainsFunc(known, func(k bind.Text) bool { return *k.SQL == *t.SQL })
+		if isKnown || t.Part != bind.GeneratedPart && t.Part != bind.CheckPart {
+			continue
+		}
+		var read expr.SettingSet
+		for _, reach := range pinnedBy(d.s.snapshot(), t) {
+			read |= reach.Reads
+		}
+		if e, err := bind.AnalyzeExpr(*t.SQL, r.Relation); err == nil { // It fails for a routine that the definition does not carry yet.
+			read |= expr.SettingsReadWithin(e)
+		}
+		if read.Has(expr.Today) {
+			d.s.warn(codes.Warning, "%q is computed without a clock, so a timetz in a named zone gets a wrong offset there: give a fixed offset as an interval", t.Name)
+		}
+	}
 }

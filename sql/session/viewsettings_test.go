@@ -1,9 +1,13 @@
 package session_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -146,4 +150,32 @@ func TestRowThatPassedACheckInAnotherDateOrderSurvivesAReplay(t *testing.T) {
 	c = nodetest.StartOn(t, dir).Connect(t)
 	nodetest.Exec(t, c, "SET DateStyle = DMY", "INSERT INTO t VALUES ('14/02/2026')")
 	nodetest.Expect(t, c, "SELECT count(*), (TABLE v) FROM t", "2|2026-02-14")
+}
+
+func TestDefinitionsWarnOfWhatTheyCannotKeep(t *testing.T) {
+	t.Parallel()
+	config := nodetest.Start(t).Connect(t).Config()
+	var notices []string
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notices = append(notices, n.Message) }
+	c, err := pgx.ConnectConfig(t.Context(), config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close(context.Background()) }()
+	nodetest.Exec(t, c, "SET DateStyle = DMY", "CREATE TABLE e (s text) WITH (append_only)", "CREATE VIEW days AS SELECT s::date FROM e",
+		"CREATE FUNCTION moved(z timetz) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN z AT TIME ZONE 'Asia/Tokyo'; END$$")
+	for _, one := range []struct{ statement, want string }{
+		{"CREATE TABLE g (z timetz, local text GENERATED ALWAYS AS (moved(z)) STORED)", "without a clock"},
+		{"ALTER TABLE g ADD CHECK (z > '10:00+00')", ""},
+		{"ALTER TABLE g ADD CHECK ((z AT TIME ZONE 'Asia/Tokyo')::time > '10:00')", "without a clock"},
+		{"CREATE PUBLICATION a FOR TABLE days WITH (topic = 'a')", "month first"},
+		{"CREATE PUBLICATION b FOR TABLE e WHERE (s::date > '2026-01-01') WITH (topic = 'b')", "month first"},
+		{"CREATE PUBLICATION c FOR TABLE e WHERE (s > 'a') WITH (topic = 'c')", ""},
+	} {
+		notices = nil
+		nodetest.Exec(t, c, one.statement)
+		if got := strings.Join(notices, "\n"); !strings.Contains(got, one.want) || one.want == "" && got != "" {
+			t.Errorf("%s: %q", one.statement, got)
+		}
+	}
 }
