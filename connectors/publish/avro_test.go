@@ -129,3 +129,14 @@ func TestRewriteAddsAColumnBesideOneThatNamesTheTopic(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT _value::jsonb -> 'before', _value::jsonb -> 'after' FROM p_a WHERE _offset > 0 AND _value::jsonb ->> 'op' = 'u'",
 		`{"n": 3, "id": 1, "gone": 2}|{"n": 3, "q": 1, "r": 1, "id": 1}`)
 }
+
+func TestFieldFillsNoColumnOfAnotherField(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, `CREATE TABLE t (id int PRIMARY KEY, "a b" int, a_b int, "c d" int, "C D" int)`, "INSERT INTO t VALUES (1, 1, 2, 3, 4), (2, 1, NULL, NULL, 4)")
+	for _, format := range []string{"avro", "protobuf"} {
+		nodetest.Exec(t, c, fmt.Sprintf(`CREATE TABLE in_%s (id int, a_b int, "c d" int) WITH (append_only, format = '%[1]s');`+
+			"CREATE PUBLICATION as_%[1]s FOR TABLE t WITH (topic = in_%[1]s, format = '%[1]s')", format))
+		settle(t, c)
+		nodetest.Expect(t, c, "SELECT * FROM in_"+format+" ORDER BY id", "1|2|3\n2||")
+	}
+}

@@ -99,9 +99,10 @@ type field struct {
 	name string
 	// aliases are its names in other versions of the schema.
 	aliases []string
-	// column is the name of the column from which the field was published, or "".
-	column string
-	shape  *shape
+	// column is the name of the column from which the field was published, or "". isNameTaken says that name is the column of another field.
+	column      string
+	isNameTaken bool
+	shape       *shape
 	// binding is cached here: a shape belongs to one Mapper.
 	binding binding
 	bound   bool

@@ -163,6 +163,10 @@ func (w *Writer) Annotate(name, column string, isJSON bool) {
 	}
 	f := &w.top.fields[i]
 	f.column = column
+	for j := range w.top.fields {
+		other := &w.top.fields[j]
+		other.isNameTaken = other.isNameTaken || j != i && other.name == column
+	}
 	for _, s := range append([]*shape{f.shape}, f.shape.branches...) {
 		if isJSON && s.oid == row.Text {
 			s.logical = logical{meaning: jsonText, as: row.JSONB, standard: true}

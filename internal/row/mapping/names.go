@@ -89,10 +89,10 @@ func (m *Mapper) bind(f *field, name string) binding {
 	}
 	if !f.bound {
 		f.binding, f.bound = m.lookup(name), true
-		if noted := m.lookup(f.column); f.column != "" && noted.rank != rankNone {
+		if noted := m.lookup(f.column); f.column != "" && noted.rank >= rankFormer {
 			f.binding.column, f.binding.rank = noted.column, noted.rank
-		} else if f.column != "" { // The field's name may be that of another column, whose own field must win.
-			f.binding.rank = min(f.binding.rank, rankAlias)
+		} else if f.isNameTaken {
+			f.binding.rank = rankNone
 		}
 		for _, alias := range f.aliases {
 			if b := m.lookup(alias); f.binding.rank == rankNone && b.rank != rankNone {
