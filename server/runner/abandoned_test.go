@@ -40,3 +40,21 @@ func TestCanceledBackfillKeepsNoVersion(t *testing.T) {
 		return !slices.ContainsFunc(seen, (*views.Held[*version.Version]).IsOpen)
 	})
 }
+
+// The gate ignores the cancellation, as a long call of a built-in function does.
+func TestCanceledBackfillHoldsUpNoView(t *testing.T) {
+	s := nodetest.StartWith(t, node.Config{})
+	c, creator := beside(t, s), s.Connect(t)
+	held, open := gate(t, 1)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW highest AS SELECT max(id) FROM t", "SET statement_timeout = '10s'")
+	nodetest.Exec(t, creator, "SET statement_timeout = 300")
+	// The second attempt finds the backfill of the first.
+	for attempt := range 2 {
+		fails(t, creator, "CREATE OR REPLACE MATERIALIZED VIEW highest AS SELECT max(id + 1) FROM t WHERE "+held, "57014")
+		nodetest.Exec(t, c, fmt.Sprintf("UPDATE t SET v = %d", attempt))
+		answers(t, c, "SELECT max(n) FROM good", fmt.Sprint(attempt))
+	}
+	open()
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW highest AS SELECT max(id + 2) FROM t")
+	answers(t, c, "TABLE highest", "5")
+}

@@ -24,7 +24,7 @@ import (
 // view that gets no backfill may get a dry run instead (tryFill). Try and FindStop serve statements that replace a view.
 
 const (
-	// releaseTimeout is how long a statement waits for the goroutine that applies the ticks to clean up after its backfill.
+	// releaseTimeout is how long a statement waits for the cleanup after its backfill.
 	releaseTimeout = time.Second
 	// replaceTimeout is how long a statement that replaces a view waits for a running step of that view before it goes on without a backfill.
 	replaceTimeout = 5 * time.Second
@@ -44,6 +44,10 @@ func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catal
 		return release, err
 	}
 	return release, r.Try(ctx, old, func(ctx context.Context) error {
+		// A failed transaction may have left a backfill of the same view.
+		if err := r.abandon(ctx, r.o.scheduler.findBackfill(rel.ID)); err != nil {
+			return err
+		}
 		// The snapshot is acquired only in order to wait until the ticks and the replaced view have reached the end of the log.
 		current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: []delta.RelationID{old}})
 		if err != nil {
@@ -81,8 +85,8 @@ func (r *Views) tryFill(ctx context.Context, fill *view.Backfill) error {
 	return fill.Try(ctx, current.Value)
 }
 
-// release abandons a backfill unless its definition has been committed. If the goroutine that applies the ticks is busy for longer than
-// releaseTimeout, release returns and the cleanup happens later.
+// release abandons a backfill unless its definition has been committed. If that takes longer than releaseTimeout, release returns and the
+// cleanup happens later.
 func (r *Views) release(k *task) {
 	if k == nil {
 		return
@@ -91,7 +95,7 @@ func (r *Views) release(k *task) {
 	go func() {
 		defer close(done)
 		// The error is ignored, because the next start removes any rows of the backfill that remain.
-		_ = r.runInSource(context.Background(), func(context.Context) error { return r.o.scheduler.abandon(k) })
+		_ = r.abandon(context.Background(), k)
 	}()
 	select {
 	case <-done:
@@ -108,10 +112,6 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	current, donor := s.find(fill.Rel.ID), s.find(old)
 	if fill.MustComputeInStep(c.catalog, s.Find(fill.Rel.ID), s.Find(old)) {
 		return nil, nil
-	}
-	// A failed transaction may have left a backfill of the same view.
-	if err := s.abandon(s.findBackfill(fill.Rel.ID)); err != nil {
-		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,11 +176,24 @@ func (s *scheduler) takeBackfill(rel *catalog.Relation) *task {
 
 // abandon stops the backfill that the task k runs, and removes the rows that it has stored. It does nothing if k is nil, or if the
 // backfill has already been handed over to its view or abandoned.
-func (s *scheduler) abandon(k *task) error {
+func (r *Views) abandon(ctx context.Context, k *task) error {
+	s := r.o.scheduler
 	if k == nil || s.findBackfill(k.Fill.Rel.ID) != k {
 		return nil
 	}
+	// A step may be slow to notice its cancellation, so the wait for it happens here, where it holds up no ticks. Later steps do nothing.
 	k.Fill.Cancel()
+	if err := s.await(ctx, func() bool { return !slices.Contains(s.mu.running, &k.step) }); err != nil {
+		return err
+	}
+	return r.runInSource(ctx, func(context.Context) error { return s.discardBackfill(k) })
+}
+
+// discardBackfill removes a canceled backfill and its rows. It runs between two ticks, so that no view with the same id begins meanwhile.
+func (s *scheduler) discardBackfill(k *task) error {
+	if s.findBackfill(k.Fill.Rel.ID) != k {
+		return nil
+	}
 	if err := s.claim(context.Background(), k); err != nil {
 		return err
 	}
