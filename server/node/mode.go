@@ -168,7 +168,7 @@ func (n *Node) kafkaOptions() overkafka.Options {
 }
 
 func (n *Node) shardOptions() overkafka.ShardOptions {
-	return overkafka.ShardOptions{Resume: n.config.Cluster.Resume, Snapshot: n.Snapshot, Streams: n.reportStreams, Replay: n.replayRestored,
+	return overkafka.ShardOptions{Resume: n.config.Cluster.Resume, Snapshot: n.takeSnapshot, Streams: n.reportStreams, Replay: n.replayRestored,
 		IsBackingUp: func() bool { return n.backups.running.Load() > 0 }}
 }
 

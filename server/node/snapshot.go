@@ -12,12 +12,18 @@ import (
 
 // Snapshot takes a snapshot of the running node. The caller closes it.
 func (n *Node) Snapshot(ctx context.Context) (*datadir.Snapshot, error) {
+	return n.takeSnapshot(ctx, false)
+}
+
+// takeSnapshot is Snapshot. If isAligned is set, all views in the snapshot are at one Position: see maintain.Views.Link.
+func (n *Node) takeSnapshot(ctx context.Context, isAligned bool) (*datadir.Snapshot, error) {
 	c, err := n.findCoverage(ctx)
 	if err != nil {
 		return nil, err
 	}
 	s, err := n.dir.Snapshot(ctx, n.Log, n.config.Log.Clock, func(ctx context.Context, to *datadir.Dir) (log.Position, error) {
-		return n.Runner.Link(ctx, maintain.Folders{Tables: to.Join("tables"), Views: to.Join("views"), Columnar: to.Join("columnar"), Circuits: to.Join("circuits")})
+		folders := maintain.Folders{Tables: to.Join("tables"), Views: to.Join("views"), Columnar: to.Join("columnar"), Circuits: to.Join("circuits")}
+		return n.Runner.Link(ctx, folders, isAligned)
 	})
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -64,7 +65,7 @@ func (r *run) heal() error {
 		s.SetFree(machine.Capacity)
 		s.SetLatency(nil)
 	}
-	if err := r.joinBackground(); err != nil {
+	if err := errors.Join(r.joinBackground(), r.joinBackup()); err != nil {
 		return err
 	}
 	if s := r.servers[0]; s.current.hasStoppedView {

@@ -347,10 +347,26 @@ func (g *generator) restore() {
 	}
 }
 
+// backUpAmongWrites lets the stores and the views advance while a backup takes its snapshot, or else only makes a backup.
+func (g *generator) backUpAmongWrites() {
+	if g.chance(30) {
+		g.add("backup")
+		return
+	}
+	g.slow()
+	g.add("backup background")
+	for range 2 + g.IntN(5) {
+		g.write()
+		if g.chance(30) {
+			g.replace()
+		}
+	}
+}
+
 // regret makes some changes, and then goes back to the time before them.
 func (g *generator) regret() {
 	if !g.history[0].has("archive") {
-		g.add("backup")
+		g.backUpAmongWrites()
 	}
 	g.write()
 	g.add("mark")

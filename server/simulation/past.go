@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -29,7 +30,7 @@ type restorePoint struct {
 var pastRefusals = []string{"72000", "55000"}
 
 func (r *run) mark(Operation) error {
-	if err := r.joinBackground(); err != nil {
+	if err := errors.Join(r.joinBackground(), r.joinBackup()); err != nil {
 		return err
 	}
 	if len(r.model.worlds) > 1 {
@@ -119,15 +120,36 @@ func (r *run) undo(Operation) error {
 	return r.judge(sql, err, pastRefusals...)
 }
 
-func (r *run) backUp(Operation) error {
+// backUp makes a backup. With "background" the history goes on meanwhile, so that the stores in its snapshot are ahead of its checkpoint.
+func (r *run) backUp(o Operation) error {
+	if err := r.joinBackup(); err != nil {
+		return err
+	}
 	s := r.leader()
 	if !s.isServing() {
 		return nil
 	}
-	err := s.current.withNode(func(ctx context.Context, n *node.Node) error {
-		_, err := n.Backup(ctx, backup.CreateOptions{Store: backup.NewDirectory(s.current.FS(), backupDir)})
-		return err
-	})
+	running, result := s.current, make(chan error, 1)
+	r.backupResult = result
+	go func() {
+		result <- running.withNode(func(ctx context.Context, n *node.Node) error {
+			_, err := n.Backup(ctx, backup.CreateOptions{Store: backup.NewDirectory(running.FS(), backupDir)})
+			return err
+		})
+	}()
+	if o.has("background") {
+		return nil
+	}
+	return r.joinBackup()
+}
+
+// joinBackup waits for the backup that is under way.
+func (r *run) joinBackup() error {
+	if r.backupResult == nil {
+		return nil
+	}
+	err := <-r.backupResult
+	r.backupResult = nil
 	r.hasBackup = r.hasBackup || err == nil
 	return r.judge("a backup", err)
 }
@@ -146,8 +168,8 @@ func (r *run) forgetBackups() error {
 
 // prune removes the older backups, and verifies the others.
 func (r *run) prune(o Operation) error {
-	if !r.hasBackup {
-		return nil
+	if err := r.joinBackup(); err != nil || !r.hasBackup {
+		return err
 	}
 	ctx, store := context.Background(), backup.NewDirectory(r.client.FS(), backupDir)
 	pruned, err := backup.Prune(ctx, backup.PruneOptions{Store: store, Keep: o.number("keep")})

@@ -132,6 +132,8 @@ type run struct {
 	erasures erasures
 	moments  []moment
 	marked   restorePoint
+	// backupResult is nil unless a backup is under way.
+	backupResult <-chan error
 	// hasBackup is set once a backup has succeeded.
 	hasBackup bool
 }

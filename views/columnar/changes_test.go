@@ -114,7 +114,7 @@ func TestAppendedRows(t *testing.T) {
 			case n == 8:
 				m.must(m.store.Flush())
 				o.Dir = filepath.Join(t.TempDir(), "linked")
-				m.must(m.store.Link(o.Dir))
+				m.must(m.store.Link(o.Dir, func() error { return nil }))
 				m.must(m.store.Close())
 				open()
 			default:

@@ -2,13 +2,17 @@ package columnar
 
 import "github.com/miracledb/miracledb/internal/vfs"
 
-// Link creates a copy of the store's durable state in the new directory dir, by linking the manifest and the files that it names.
-func (s *Store) Link(dir string) error {
+// Link creates a copy of the store's durable state in the new directory dir, by linking the manifest and the files that it names. It also
+// calls meanwhile, during which that state does not change, so that the caller can copy other stores as of the same moment.
+func (s *Store) Link(dir string, meanwhile func() error) error {
 	if err := s.Damage(); err != nil {
 		return err
 	}
 	s.flushing.Lock() // No flush may remove a file of the manifest while the links are made.
 	defer s.flushing.Unlock()
+	if err := meanwhile(); err != nil {
+		return err
+	}
 	m, err := readManifest(s.fs, s.opts.Dir)
 	if err != nil {
 		return err

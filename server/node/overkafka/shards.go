@@ -45,8 +45,8 @@ const (
 type ShardOptions struct {
 	// Resume is --brokers-resume.
 	Resume bool
-	// Snapshot takes a snapshot of the running node.
-	Snapshot func(context.Context) (*datadir.Snapshot, error)
+	// Snapshot takes a snapshot of the running node. If isAligned is set, all its views are at one Position, as a split needs them.
+	Snapshot func(ctx context.Context, isAligned bool) (*datadir.Snapshot, error)
 	// IsBackingUp reports whether a backup is running.
 	IsBackingUp func() bool
 	// Streams is shardset.Options.Streams.
@@ -234,16 +234,16 @@ func (k *kafkaShard) sendClone(ctx context.Context, _ []byte, send func([]byte) 
 	if err := log.Recovering(k.Ready); err != nil { // it may be reading the same records as the receiver would
 		return err
 	}
-	s, c, err := k.takeClone(ctx)
+	s, c, err := k.takeClone(ctx, false)
 	if err != nil {
 		return err
 	}
 	return errors.Join(k.set.Clones.Send(ctx, s, c, send, func() {}), s.Close())
 }
 
-// takeClone takes a snapshot of stores that lack nothing. The caller closes it.
-func (k *kafkaShard) takeClone(ctx context.Context) (*datadir.Snapshot, datadir.Clone, error) {
-	s, err := k.Snapshot(ctx)
+// takeClone takes a snapshot of stores that lack nothing, with ShardOptions.Snapshot. The caller closes it.
+func (k *kafkaShard) takeClone(ctx context.Context, isAligned bool) (*datadir.Snapshot, datadir.Clone, error) {
+	s, err := k.Snapshot(ctx, isAligned)
 	if err != nil {
 		return nil, datadir.Clone{}, err
 	}

@@ -96,7 +96,7 @@ func (k *kafkaShard) keepSplit(ctx context.Context, request splitRequest) (*kept
 		return nil, errs.New(errs.NotFound, "it does not have the snapshot from which the other new shards have started")
 	}
 	if kept == nil {
-		s, c, err := k.takeClone(ctx)
+		s, c, err := k.takeClone(ctx, true)
 		if err != nil {
 			return nil, err
 		}

@@ -30,26 +30,42 @@ func (r *Views) Checkpoint(ctx context.Context) error {
 	return r.waitUnlessStalled(ctx, func(ctx context.Context) error { return r.requestCheckpoint(ctx, nil) })
 }
 
-// Link writes a checkpoint and hard-links the files of all stores into the given directories. It returns the Position from which a server
-// that starts on those directories replays the log. All views are at that Position, as earlier releases expect.
-func (r *Views) Link(ctx context.Context, to Folders) (from log.Position, err error) {
-	// Two checkpoints are written. Ticks go on during this first one. They must wait during the second one below, which then has little left
-	// to write.
+// Link writes a checkpoint and hard-links the files of all stores into the given directories. It returns the checkpoint's Position, from
+// which a server that starts on those directories replays the log. Ticks go on meanwhile, so the stores may be ahead of that Position, as
+// they may be after a crash.
+//
+// If isAligned is set, the views and the column store are exactly at that Position instead, as a shard that is being split needs them. No
+// ticks are then applied while the slowest view catches up. The same holds while members of an earlier release may receive the files.
+func (r *Views) Link(ctx context.Context, to Folders, isAligned bool) (from log.Position, err error) {
 	if err := r.Checkpoint(ctx); err != nil {
 		return from, err
 	}
-	err = r.runWhenCaughtUpUnlessStalled(ctx, func() error {
-		if err := r.source.checkpoint(); err != nil {
-			return err
+	if !isAligned && !r.o.HasOlderMembers() {
+		return r.o.linkNewest(to)
+	}
+	// The first checkpoint has left little for this one to write.
+	err = r.runWhenCaughtUpUnlessStalled(ctx, func() (err error) {
+		if err = r.source.checkpoint(); err == nil {
+			from, err = r.o.linkNewest(to)
 		}
-		saved, err := checkpoint.FindNewest(r.o.FS, r.o.Dir)
-		if saved == nil {
-			return errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", r.o.Dir))
-		}
-		from = saved.Position()
-		return errors.Join(saved.Link(to.Circuits), r.o.Tables.Link(to.Tables), r.o.Views.Link(to.Views), r.o.Columnar.Link(to.Columnar))
+		return err
 	})
 	return from, err
+}
+
+// linkNewest links the newest checkpoint and the durable state of the stores, and returns the checkpoint's Position.
+func (o *options) linkNewest(to Folders) (log.Position, error) {
+	// A later checkpoint would remove this one's files, and the history that a replay from it needs.
+	o.replacingCheckpoint.Lock()
+	defer o.replacingCheckpoint.Unlock()
+	saved, err := checkpoint.FindNewest(o.FS, o.Dir)
+	if saved == nil {
+		return log.Position{}, errors.Join(err, errs.New(errs.Unavailable, "the checkpoint in %s cannot be read", o.Dir))
+	}
+	// The rows of append-only views are divided between the column store and the heap of views, and each of the two relies on what the other has
+	// flushed. The heaps are therefore linked while the column store cannot flush, so that the copies are those of one moment.
+	err = o.Columnar.Link(to.Columnar, func() error { return errors.Join(o.Views.Link(to.Views), o.Tables.Link(to.Tables)) })
+	return saved.Position(), errors.Join(err, saved.Link(to.Circuits))
 }
 
 // StoredVersion returns a snapshot of the database from the stores of a stopped server. It returns nil unless all stores and the

@@ -11,7 +11,7 @@ import (
 )
 
 // One goroutine, Views.Follow, applies the ticks (batches of appends) and owns the state of the source. This file lets other goroutines run
-// a function in that goroutine between two ticks, either at once or when all views have caught up, as a backup needs.
+// a function in that goroutine between two ticks, either at once or when all views have caught up, as the split of a shard needs.
 
 // runInSource runs a request in the goroutine that applies the ticks (Follow), between two ticks. The request receives the context of Follow; ctx
 // only bounds the wait for it to start.
@@ -62,7 +62,7 @@ func (r *Views) runWhenCaughtUpUnlessStalled(ctx context.Context, request func()
 	return r.waitUnlessStalled(ctx, func(ctx context.Context) error { return r.runWhenCaughtUp(ctx, request) })
 }
 
-// waitUnlessStalled calls the function wait, which blocks until all views are at one Position, as a backup needs. It fails if a step of
+// waitUnlessStalled calls the function wait, which blocks until all views have reached some Position, as a backup needs. It fails if a step of
 // any view has run for watchdog.StallTimeout, and if the server runs with --without-views.
 func (r *Views) waitUnlessStalled(ctx context.Context, wait func(context.Context) error) error {
 	if r.o.WithoutViews {

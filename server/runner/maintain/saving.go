@@ -381,6 +381,8 @@ func (s *checkpointRun) saveView(k *task) {
 
 // commit is the last phase.
 func (s *checkpointRun) commit(ctx context.Context) error {
+	s.o.replacingCheckpoint.Lock()
+	defer s.o.replacingCheckpoint.Unlock()
 	if err := s.makeDurable(ctx); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/checkpoint"
@@ -34,6 +35,8 @@ type options struct {
 	wantsCheckpoint chan struct{}
 	// unsavedSteps estimates, in nanoseconds, how long a restart would need to repeat the views' steps since the last checkpoint.
 	unsavedSteps atomic.Int64
+	// replacingCheckpoint is held while a checkpoint becomes durable, and while the newest one is being linked.
+	replacingCheckpoint iolock.Mutex
 }
 
 // Views maintains the column store and the materialized views. Its methods may be called from any goroutine.

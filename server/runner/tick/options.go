@@ -140,6 +140,9 @@ const (
 // example in order to get a new tick.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
 
+// HasOlderMembers returns the result of OlderMembers, or false if that is nil.
+func (o *Options) HasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
+
 // RetryWhile calls do until it succeeds, or fails with an error for which isRetryable returns false. It is for temporary shortages, such as of file
 // descriptors or disk space. It reports the first failure to Delayed.
 func (o *Options) RetryWhile(ctx context.Context, isRetryable func(error) bool, do func() error) error {

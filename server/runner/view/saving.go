@@ -126,11 +126,9 @@ func (k *Task) reserve(size limit.Bytes) (fits bool) {
 	return true
 }
 
-func (o *Env) hasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
-
 func (v *view) describeCircuit() checkpoint.Circuit {
 	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, StateVersion: v.stateVersion, Store: v.store,
-		IsForOlderMembers: v.o.hasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
+		IsForOlderMembers: v.o.HasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
 }
 
 // NameOperators registers the view's partitioned operators with a checkpoint, which can then save their state while the view keeps running.
