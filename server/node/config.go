@@ -173,6 +173,7 @@ type Spill struct {
 	Circuit     circuit.Sizes // of the pieces and partitions of circuits: see runner.Options
 	Columns     limit.Bytes   // of a relation's rows that the column store keeps in memory: see columnar.Options.RelationTail
 	Changes     limit.Bytes   // of the changes that wait for views: see runner.Options
+	Backlog     limit.Bytes   // of one relation's changes that wait for a view, in memory or not: see runner.Options
 	// CheckpointInterval is the longest time between two checkpoints: see runner.Options.
 	CheckpointInterval time.Duration
 }

@@ -52,6 +52,22 @@ func (n *Node) awaitBehind(ctx context.Context, records []*catalog.Record, writt
 	return nil
 }
 
+// awaitViews implements txn.Options.AwaitViews.
+func (n *Node) awaitViews(ctx context.Context, id delta.RelationID) error {
+	return n.waitWhile(ctx, func() bool { return n.Runner.HasSlowView(id) })
+}
+
+// waitWhile delays a writer for as long as isBehind returns true. It does not wait on a full disk, where nothing can catch up and the log
+// refuses the write.
+func (n *Node) waitWhile(ctx context.Context, isBehind func() bool) error {
+	for isBehind() && !n.disk.isFull() {
+		if !clock.Sleep(ctx, backlogPollInterval) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
 // newThrottle returns the hook that keeps producers from outrunning the relations which they write, and under --max-view-lag the views that
 // are computed from those relations. No producer waits for any other relation.
 func (n *Node) newThrottle() log.AdmissionHook {
@@ -71,11 +87,8 @@ func (n *Node) newThrottle() log.AdmissionHook {
 	}
 	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
 		ids := n.findWritten(a)
-		// On a full disk the relation cannot catch up, and the log refuses the batch.
-		for slices.ContainsFunc(ids, n.Runner.NeedsBackpressure) && !n.disk.isFull() {
-			if !clock.Sleep(ctx, backlogPollInterval) {
-				return nil, context.Cause(ctx)
-			}
+		if err := n.waitWhile(ctx, func() bool { return slices.ContainsFunc(ids, n.Runner.NeedsBackpressure) }); err != nil {
+			return nil, err
 		}
 		if len(ids) == 0 {
 			return submit(a)

@@ -134,6 +134,7 @@ func (n *Node) openTerm() *term {
 		WaitApplied: n.Runner.WaitApplied,
 		AwaitTable:  n.Tables.Await,
 		AwaitBehind: n.awaitBehind,
+		AwaitViews:  n.awaitViews,
 		SlowRows:    n.config.Spill.Commit,
 		OrderStream: n.orderStream,
 		DiskFull:    n.disk.isExhausted,

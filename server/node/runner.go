@@ -65,6 +65,7 @@ func (n *Node) runnerOptions() runner.Options {
 		LargeTick:          n.config.Spill.Tick,
 		SlowRows:           n.config.Spill.Commit,
 		ChangeMemory:       n.config.Spill.Changes,
+		MaxBacklog:         n.config.Spill.Backlog,
 		Sizes:              n.config.Spill.Circuit,
 		EvictAlways:        n.config.Spill.State,
 		CheckpointRecords:  n.config.Spill.Checkpoint,

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/apply"
 	"github.com/miracledb/miracledb/server/runner/maintain"
@@ -50,6 +51,7 @@ func Open(o Options) (_ *Runner, err error) {
 	o.Window = orDefault(o.Window, time.Hour)
 	o.LargeTick = orDefault(o.LargeTick, 100_000)
 	o.SlowRows = orDefault(o.SlowRows, txn.SlowRows)
+	o.MaxBacklog = orDefault(o.MaxBacklog, 4*limit.GiB)
 	o.Pace = orDefault(o.Pace, defaultPace)
 	if o.Clock == nil {
 		o.Clock = clock.System{}

@@ -40,6 +40,8 @@ type Options struct {
 	// AwaitBehind, if set, waits for the applier's background jobs on the relations that a commit is about to change. records are the
 	// commit's catalog records, and written lists the relations to which it writes many rows.
 	AwaitBehind func(ctx context.Context, records []*catalog.Record, written []delta.RelationID) error
+	// AwaitViews, if set, waits while a view that is computed from a table or stream is too far behind for further writes.
+	AwaitViews func(context.Context, delta.RelationID) error
 	// Hurry asks the applier to apply appends at once instead of batching them. If it is set, small commits are acknowledged as soon as they
 	// are durable, so it may be set only if all writes to tables pass through this Sequencer. If it is nil, every commit waits until it is
 	// applied.

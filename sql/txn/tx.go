@@ -262,7 +262,25 @@ func (tx *Tx) awaitBackgroundJobs(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := tx.awaitViews(ctx); err != nil {
+		return err
+	}
 	return tx.awaitCheckable(ctx)
+}
+
+// awaitViews waits while a view of a relation that the commit writes is too far behind. A transaction that has locked the catalog does not
+// wait, because nobody could then drop or replace that view.
+func (tx *Tx) awaitViews(ctx context.Context) error {
+	await := tx.seq.o.AwaitViews
+	if await == nil || tx.locksDefinitions {
+		return nil
+	}
+	for rel := range tx.Relations() {
+		if err := await(ctx, rel.ID); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // keepsLocks reports whether the transaction holds its locks until its commit is applied, as it does with a strong table lock or a lock on

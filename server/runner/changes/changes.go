@@ -24,6 +24,9 @@ const (
 	columnOverhead = 512
 	chunkOverhead  = 256
 	appendBytes    = 96
+	// In the size of a relation's backlog, the memory that a chunk takes even when its rows are on disk counts overheadWeight times, because
+	// memory is scarcer than disk space.
+	overheadWeight = 64
 )
 
 // Deltas has the changed rows of a relation, under the relation's id. Under other ids it may have further deltas with metadata about those
@@ -55,6 +58,8 @@ type Buffer struct {
 // queue has the chunks of one relation, in their order.
 type queue struct {
 	chunks []*Chunk
+	// backlog is the sum of the chunks' weights.
+	backlog int64
 	// cachedJoins caches the results of the last calls of Join, which the relation's other readers usually need too.
 	cachedJoins []*cachedJoin
 }
@@ -132,15 +137,31 @@ func (b *Buffer) enqueue(c *Chunk) {
 		q.chunks[n-1].Part, c.Part = true, true
 	}
 	q.chunks = append(q.chunks, c)
+	q.backlog += c.weight()
 	b.mu.memory += c.memory()
 }
 
+func (c *Chunk) overhead() int64 { return chunkOverhead + appendBytes*int64(len(c.Arrivals)) }
+
+func (c *Chunk) weight() int64 { return c.Bytes + overheadWeight*c.overhead() }
+
 func (c *Chunk) memory() int64 {
-	n := chunkOverhead + appendBytes*int64(len(c.Arrivals))
-	if c.stored == nil {
-		n += c.Bytes
+	if c.stored != nil {
+		return c.overhead()
 	}
-	return n
+	return c.overhead() + c.Bytes
+}
+
+// FindBacklogs returns the relations whose chunks, in memory or on disk, amount to more than the given number of bytes.
+func (b *Buffer) FindBacklogs(bytes int64) (relations []delta.RelationID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for id, q := range b.mu.queues {
+		if q.backlog > bytes {
+			relations = append(relations, id)
+		}
+	}
+	return relations
 }
 
 // Range returns the chunks of a relation in the ticks (from, to]. They are valid until Trim removes them.
@@ -183,7 +204,7 @@ func (b *Buffer) Revoke(relation delta.RelationID, t schedule.Tick) {
 	defer b.mu.Unlock()
 	if q := b.mu.queues[relation]; q != nil {
 		first := q.indexAfter(t - 1)
-		b.free(q.chunks[first:])
+		b.free(q, q.chunks[first:])
 		q.chunks = q.chunks[:first]
 	}
 }
@@ -197,15 +218,16 @@ func (b *Buffer) Trim(consumed func(delta.RelationID) schedule.Tick) {
 		n := q.indexAfter(consumed(id))
 		// A cached result is dropped if its range begins with one of the n chunks that are removed.
 		q.cachedJoins = slices.DeleteFunc(q.cachedJoins, func(j *cachedJoin) bool { return n > 0 && j.first.Tick <= q.chunks[n-1].Tick })
-		b.free(q.chunks[:n])
+		b.free(q, q.chunks[:n])
 		if q.chunks = q.chunks[n:]; len(q.chunks) == 0 {
 			delete(b.mu.queues, id)
 		}
 	}
 }
 
-func (b *Buffer) free(chunks []*Chunk) {
+func (b *Buffer) free(q *queue, chunks []*Chunk) {
 	for _, c := range chunks {
+		q.backlog -= c.weight()
 		b.mu.memory -= c.memory()
 		if c.stored != nil {
 			b.files.free(c.stored)

@@ -6,11 +6,9 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
-	"github.com/miracledb/miracledb/server/runner/watchdog"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -21,21 +19,18 @@ import (
 //     the Buffer is over its memory budget (awaitsRoom).
 //
 // The source waits only briefly, and not at all once a client is waiting for it. The Buffer then spills to disk. A slow view holds up the
-// other views for longer only if the spilled changes have reached maxBacklog, or if the Buffer's memory is far over its budget.
+// other views for longer only if the Buffer is full, which backlog.go prevents wherever writers can be made to wait.
 const (
 	// queuedTicks is the usual limit on the queue's length. maxTicks is the limit while no tick is taken from the queue and a client is
 	// waiting.
 	queuedTicks = 64
 	maxTicks    = 1 << 16
-	// maxBacklog limits the size of the changes that have spilled to disk because views have yet to process them.
-	maxBacklog = 4 * limit.GiB
+	// The changes.Buffer is full when its files take fullFactor times Options.MaxBacklog, or its memory fullFactor times the largest budget.
+	fullFactor = 4
 	// maxWriterWait is how long a full queue that makes no progress keeps a statement waiting, before the queue grows. maxRoomWait is how
 	// long the next tick waits for the views to free buffered changes, before it goes ahead and the changes spill to disk.
 	maxWriterWait = 250 * time.Millisecond
 	maxRoomWait   = time.Second
-	// fullBacklogTimeout is how long ticks wait for a full backlog of changes to shrink. After that, a view whose step has run for
-	// watchdog.StallTimeout is stopped.
-	fullBacklogTimeout = 10 * time.Second
 	// stopTimeout is how long a full queue, and views that are behind, may each delay a shutdown.
 	stopTimeout = time.Second
 	// queuePoll is how often a goroutine that is held up by backpressure checks whether a client is waiting for it.
@@ -137,37 +132,38 @@ func (q *queue) noteTaken(t *tick.Tick) {
 }
 
 // awaitsRoom returns nil if the source, the goroutine that passes ticks on to the views, may take the next tick. Otherwise the source
-// should wait for the views, and the returned channel is closed when they have freed some buffered changes. If the backlog stays full,
-// awaitsRoom interrupts a slow step.
+// should wait for the views, and the returned channel is closed when they have freed some buffered changes.
 func (r *Views) awaitsRoom() <-chan struct{} {
-	c, budget := r.source, r.o.QueueBytes()
-	memory, disk, freed := r.o.Changes.Usage()
+	c := r.source
+	memory, _, freed := r.o.Changes.Usage()
 	// A Buffer that is merely over its budget delays the source only briefly. A full Buffer delays it until the views have freed some changes.
-	full := disk > int64(maxBacklog) || memory > 4*max(budget, int64(tick.MaxQueued))
-	if memory <= budget && !full {
+	if c.isBufferFull() {
+		return freed
+	}
+	if memory <= r.o.QueueBytes() {
 		c.bufferFullSince = time.Time{}
 		return nil
 	}
 	if c.bufferFullSince.IsZero() {
 		c.bufferFullSince = time.Now()
 	}
-	waited := time.Since(c.bufferFullSince)
-	// No view is stopped during a replay, however slow it is.
-	if full && waited > fullBacklogTimeout && !c.isReplaying.Load() {
-		r.o.Watch.Interrupt(watchdog.StallTimeout, watchdog.ErrBlocking)
-	}
 	// expected is set if a query is waiting for the next snapshot to be published.
 	expected := r.o.Versions.IsExpected() && !c.isReplaying.Load()
-	if !full && (waited > maxRoomWait || expected || r.isAwaited()) {
+	if time.Since(c.bufferFullSince) > maxRoomWait || expected || r.isAwaited() {
 		return nil
 	}
 	return freed
 }
 
-// NeedsBackpressure reports whether the producers of a table or stream must wait because applying its changes has fallen behind. Making
-// only those producers wait keeps the relation from holding up the others.
+func (c *source) isBufferFull() bool {
+	memory, disk, _ := c.o.Changes.Usage()
+	return disk > fullFactor*int64(c.o.MaxBacklog) || memory > fullFactor*int64(tick.MaxQueued)
+}
+
+// NeedsBackpressure reports whether the producers of a table or stream must wait, because storing its changes or one of its views has
+// fallen behind. Making only those producers wait keeps the relation from holding up the others.
 func (r *Views) NeedsBackpressure(id delta.RelationID) bool {
-	return r.source.columns.NeedsBackpressure(id)
+	return r.source.columns.NeedsBackpressure(id) || r.HasSlowView(id)
 }
 
 // FindAwaited returns the column store's background jobs that a commit must wait for: the jobs of the relations in written, and of the

@@ -56,6 +56,8 @@ type source struct {
 	// bufferFullSince is when the changes.Buffer went over its budget, or last freed something while it was over. It is zero while the Buffer
 	// has room.
 	bufferFullSince time.Time
+	// slowed has the relations whose writers must wait for a view (backlog.go). Any goroutine may load it.
+	slowed atomic.Pointer[relationSet]
 
 	time        timekeeping
 	cuts        sharedCutState
@@ -82,6 +84,7 @@ func newSource(o *options, start log.Position) *source {
 	c.columns = columnwriter.New(&o.Options, o.Replay, &c.pending, func() *ivm.StreamTracker { return c.time.streams })
 	c.checkpoints = checkpoints{at: start, isRequired: o.Rebuild != tick.FromLog}
 	c.isReplaying.Store(start.Less(o.ReplayEnd))
+	c.slowed.Store(&relationSet{})
 	c.listExpiring()
 	return c
 }
@@ -164,6 +167,7 @@ func (r *Views) follow(ctx context.Context) error {
 			c.checkpoints.isWanted = true
 		case <-heartbeats.C:
 			c.sendHeartbeat(ctx)
+			c.limitBacklogs()
 			c.endChecks(maxChecks)
 		// This timer only wakes the loop for appendCutIfDue below.
 		case <-cut.C:

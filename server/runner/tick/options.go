@@ -103,6 +103,9 @@ type Options struct {
 	EvictAlways bool
 	// ChangeMemory limits the memory of the changes that wait for views. The default depends on Memory.
 	ChangeMemory limit.Bytes
+	// MaxBacklog is the size of one relation's waiting changes, in memory or on disk, beyond which writers wait for the view that lacks them.
+	// The default is 4 GiB.
+	MaxBacklog limit.Bytes
 	// BeforeStep, unless it is nil, is called before each step of a view, and before a background write of a table or stream. Tests use it to
 	// slow down that work.
 	BeforeStep func(context.Context, delta.RelationID)

@@ -151,12 +151,12 @@ func (w *Watchdog) findStalled(timeout time.Duration, isRelevant func(*catalog.R
 	return nil
 }
 
-// Interrupt cancels the steps that have kept readers waiting for at least timeout.
-func (w *Watchdog) Interrupt(timeout time.Duration, cause error) {
+// Interrupt cancels the steps that have kept readers waiting for at least StallTimeout, of the views for which isRelevant returns true.
+func (w *Watchdog) Interrupt(isRelevant func(*catalog.Relation) bool, cause error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for s := range w.mu.slow {
-		if s.blocksReaders && time.Since(s.began) >= timeout {
+		if s.blocksReaders && time.Since(s.began) >= StallTimeout && isRelevant(s.rel) {
 			s.cancel(cause)
 		}
 	}

@@ -1,0 +1,132 @@
+package runner_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+func findRelation(t *testing.T, s *nodetest.Server, name string) delta.RelationID {
+	t.Helper()
+	rel, ok := s.Catalog.Current().In(catalog.DatabaseID).Lookup("public", name)
+	if !ok {
+		t.Fatalf("there is no relation %s", name)
+	}
+	return rel.ID
+}
+
+// The view slow never catches up, because each of its steps adds to its input. Each step also waits until another view has a new write.
+func TestBackupOfASlowViewHoldsUpNoOtherView(t *testing.T) {
+	var onStep atomic.Pointer[func(delta.RelationID)]
+	s := nodetest.StartWith(t, node.Config{BeforeStep: func(_ context.Context, id delta.RelationID) {
+		if do := onStep.Load(); do != nil {
+			(*do)(id)
+		}
+	}})
+	c, writer := beside(t, s), latest(t, s)
+	queries := map[string]string{"slow": "SELECT count(*) FROM feed", "even": "SELECT id FROM e WHERE id % 2 = 0", "sites": "SELECT site, count(*) FROM e GROUP BY 1"}
+	nodetest.Exec(t, c, createEvents, "CREATE TABLE feed (id serial PRIMARY KEY)")
+	for name, query := range queries {
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" AS "+query)
+	}
+	slow, steps := findRelation(t, s, "slow"), 0
+	onStep.Store(new(func(id delta.RelationID) {
+		if id != slow {
+			return
+		}
+		steps++
+		_, failure := produce(t.Context(), s, "e", events(10*steps, 10))
+		_, err := writer.Exec(t.Context(), "INSERT INTO feed DEFAULT VALUES; UPDATE t SET v = v + 1; COMMIT; SELECT FROM good, even, sites")
+		if err := errors.Join(failure, err); err != nil {
+			t.Error(err)
+		}
+	}))
+	nodetest.Exec(t, c, "INSERT INTO feed DEFAULT VALUES")
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	repo := fixture.NewRepo(t)
+	m, err := s.Backup(ctx, backup.CreateOptions{Store: repo})
+	onStep.Store(nil)
+	answers(t, c, "SELECT count > 0 FROM slow", "t")
+	fixture.MustSucceed(t, err)
+	if report, err := backup.Verify(t.Context(), repo, backup.Full, nil); err != nil || len(report.Faults) > 0 {
+		t.Fatal(report, err)
+	}
+	restored := latest(t, nodetest.StartWith(t, node.Config{Data: fixture.MustRestore(t, repo, time.Time{})}))
+	nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", m.To.Position))
+	answers(t, restored, "SELECT count(*), sum(v) FROM e, t", nodetest.Text(t, c, "SELECT count(*), sum(v) FROM e, t"))
+	queries["good"] = sums
+	for name, query := range queries {
+		equals(t, restored, name, query)
+	}
+}
+
+func TestBacklogOfAViewSlowsOnlyTheWritersOfItsInputs(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("the producers of a Kafka cluster cannot be slowed")
+	}
+	// The changes wait either for the view over the stream, or for a view over that view.
+	for _, slow := range []string{"copied", "counted"} {
+		t.Run(slow, func(t *testing.T) {
+			var held heldViews
+			s := nodetest.StartWith(t, node.Config{BeforeStep: held.wait, Spill: node.Spill{Changes: 64 * limit.KiB, Backlog: limit.MiB}})
+			c := beside(t, s)
+			nodetest.Exec(t, c, createEvents, "CREATE TABLE other (id int) WITH (append_only)", "CREATE MATERIALIZED VIEW copied AS SELECT id, site FROM e",
+				"CREATE MATERIALIZED VIEW counted AS SELECT count(site) FROM copied", "SELECT FROM counted")
+			held.hold(findRelation(t, s, slow))
+			defer held.open()
+			admitted := produceUntilSlowed(t, s)
+			waits(t, c, "INSERT INTO e (id) VALUES (0)")
+			_, err := produce(t.Context(), s, "other", events(0, 100))
+			fixture.MustSucceed(t, err)
+			nodetest.Exec(t, c, "UPDATE t SET v = 7", "CREATE MATERIALIZED VIEW late AS SELECT count(*) FROM other")
+			answers(t, c, "SELECT * FROM late, (SELECT min(n) FROM good) m", "100|7")
+			held.open()
+			_, err = produce(t.Context(), s, "e", events(admitted, 1))
+			fixture.MustSucceed(t, err)
+			answers(t, c, "TABLE counted", nodetest.Text(t, c, "SELECT count(site) FROM e"))
+		})
+	}
+}
+
+func TestDropOfASlowViewReleasesItsWriters(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("the producers of a Kafka cluster cannot be slowed")
+	}
+	s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Backlog: limit.MiB}})
+	c := latest(t, s)
+	held, _ := gate(t, 0)
+	nodetest.Exec(t, c, createEvents, "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM e WHERE "+held)
+	admitted := produceUntilSlowed(t, s)
+	nodetest.Exec(t, c, "INSERT INTO e (id) VALUES (1); DROP MATERIALIZED VIEW v")
+	_, err := produce(t.Context(), s, "e", events(admitted, 1))
+	fixture.MustSucceed(t, err)
+}
+
+// produceUntilSlowed produces events to the stream e until a batch has to wait, and returns the number of events before that batch.
+func produceUntilSlowed(t *testing.T, s *nodetest.Server) (admitted int) {
+	t.Helper()
+	const batch = 1000
+	for ; admitted < 200*batch; admitted += batch {
+		impatient, cancel := context.WithTimeout(t.Context(), time.Second)
+		_, err := produce(impatient, s, "e", events(admitted, batch))
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) && s.Runner.NeedsBackpressure(findRelation(t, s, "e")) {
+			return admitted
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+	t.Fatal("the producer is never slowed")
+	return 0
+}
