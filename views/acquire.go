@@ -25,6 +25,8 @@ type Need struct {
 	All bool
 	// Shared excludes the versions that other replicas may not have.
 	Shared bool
+	// IsPatient says that no client waits for the reader, so that IsSharedAwaited leaves it out.
+	IsPatient bool
 }
 
 // Acquire returns the newest version at or after a Position that has all views. It therefore waits for the slowest view; a reader that knows
@@ -40,7 +42,7 @@ func (l *Latest[V]) AcquireFor(ctx context.Context, n Need) (*Held[V], error) {
 		if l.Asked != nil {
 			l.Asked()
 		}
-		if n.Shared {
+		if n.Shared && !n.IsPatient {
 			l.lastSharedRequest.Store(time.Now().UnixNano())
 		}
 		l.mu.Lock()

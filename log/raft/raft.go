@@ -66,6 +66,9 @@ type Report struct {
 	Fitness Fitness `json:"fitness,omitempty"`
 	// AwaitsCuts says that the member has readers which advance only at the Positions that all members share.
 	AwaitsCuts bool `json:"awaits_cuts,omitempty"`
+	// Saved is the Position up to which the member has applied all definitions of views, and needs no old rows to compute those views again.
+	// Members that run an older release do not send it.
+	Saved log.Position `json:"saved,omitzero"`
 	// Notes mean nothing to this package. They do not change after they were reported.
 	Notes map[string]string `json:"notes,omitempty"`
 }

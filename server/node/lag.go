@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/runner"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -116,4 +117,23 @@ func (n *Node) findWritten(a log.Append) (ids []delta.RelationID) {
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+// maxReportedLag is how far a member's tables may be behind for the leader to consider its views. A member that applies nothing, as on a
+// full disk, would otherwise keep rows from expiring on all members.
+const maxReportedLag = 5 * time.Second
+
+// askMembers implements runner.Options.AskMembers.
+func (n *Node) askMembers() (all tick.Members) {
+	if n.parts.Reports == nil {
+		return all
+	}
+	for _, r := range n.parts.Reports() {
+		all.AwaitCuts = all.AwaitCuts || r.AwaitsCuts
+		counts := !r.Saved.IsZero() && r.Lag <= maxReportedLag
+		if counts && (all.Saved.IsZero() || r.Saved.Less(all.Saved)) {
+			all.Saved = r.Saved
+		}
+	}
+	return all
 }

@@ -9,6 +9,7 @@ import (
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/raft"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/node/replica"
@@ -42,6 +43,14 @@ type Env struct {
 	OnClose func(func() error)
 	// AnswerWhileOpening gives HTTP clients a reason for a long start, until stop is called.
 	AnswerWhileOpening func(ctx context.Context, reason error) (stop func())
+}
+
+// ReportViews adds to a member's report what the leader needs to know of its views and their readers.
+func (e Env) ReportViews(r *raft.Report) {
+	r.AwaitsCuts = e.Versions.IsSharedAwaited()
+	if log.Recovering(e.Recovered) == nil {
+		r.Saved = e.Runner.Saved()
+	}
 }
 
 // Stores are what the node computes from the log. The log opens first and already calls its mode, so the node sets these fields as it goes.

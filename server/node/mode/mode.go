@@ -106,8 +106,8 @@ type Parts struct {
 	DialLeader func(context.Context, tunnel.Client) (net.Conn, error)
 	// AskPurges asks all members how far they have purged erased keys. It is nil if the node is alone.
 	AskPurges func(context.Context) []admin.PurgeProgress
-	// AreCutsAwaited is that of runner.Options. It is nil over Kafka, where each cut is a transaction that the log keeps for good.
-	AreCutsAwaited func() bool
+	// Reports returns the last report of each member that can be reached, this node's among them. It is nil outside a cluster.
+	Reports func() []raft.Report
 	// RaftStatus is empty outside a Raft cluster.
 	RaftStatus func() raft.Status
 	// BeforePublishing runs before a leader starts its publications, and HandOver before a leader stops in order.

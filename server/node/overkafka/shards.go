@@ -140,6 +140,7 @@ func (k *kafkaShard) OpenLog(ctx context.Context) (mode.Parts, error) {
 	k.set.UseLog(parts)
 	parts.Operator, parts.JoinBackupSet = kafkaShardOperator{shardset.Operator{Set: k.set}, k}, k.awaitBackupSet
 	parts.Forward, parts.DialLeader, parts.AskPurges = k.set.ForwardToLeader, k.set.TunnelToLeader, k.set.AskPurges
+	parts.Reports = k.set.Reports
 	parts.DatabaseID = func() string { // nodes that started together drew ids of their own
 		return cmp.Or(string(k.external.Properties().Values[clusterIDProperty]), k.Dir.Meta.ClusterID)
 	}

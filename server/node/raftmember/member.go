@@ -100,8 +100,13 @@ func (r *raftMember) raftStatus() raft.Status {
 	return s
 }
 
-func (r *raftMember) areCutsAwaited() bool {
-	return slices.ContainsFunc(r.raftStatus().Members, func(m raft.MemberStatus) bool { return m.Reachable && m.Report.AwaitsCuts })
+func (r *raftMember) listReports() (reports []raft.Report) {
+	for _, m := range r.raftStatus().Members {
+		if m.Reachable {
+			reports = append(reports, m.Report)
+		}
+	}
+	return reports
 }
 
 func (r *raftMember) Enter(ctx context.Context) error {
@@ -129,7 +134,7 @@ func (r *raftMember) OpenLog(ctx context.Context) (mode.Parts, error) {
 	parts.Forward, parts.DialLeader, parts.AskPurges = r.set.ForwardToLeader, r.set.TunnelToLeader, r.set.AskPurges
 	parts.BeforePublishing, parts.HandOver = r.passOnIfUnfit, r.transferLead
 	parts.Unfit, parts.ViewStopped, parts.RaftStatus = r.checkFitness, r.noteStopped, r.raftStatus
-	parts.AreCutsAwaited = r.areCutsAwaited
+	parts.Reports = r.listReports
 	return parts, nil
 }
 
@@ -233,7 +238,8 @@ func (r *raftMember) clusterOptions() *broker.Cluster {
 		Report: func() raft.Report {
 			applied := r.Tables.Position()
 			report := raft.Report{Position: applied, Lag: lag.Measure(time.Now(), r.broker.End(), applied), Age: r.replica.Age(), Notes: r.set.Notes(),
-				Damage: r.storeDamage(), Lacks: r.repair.findLack(), AwaitsCuts: r.Versions.IsSharedAwaited()}
+				Damage: r.storeDamage(), Lacks: r.repair.findLack()}
+			r.ReportViews(&report)
 			if r.WithoutViews {
 				report.Lacks = "it runs with --without-views"
 			}

@@ -134,6 +134,7 @@ func (s *Set) ownReport(ctx context.Context) ShardReport {
 	if log.Recovering(s.o.Recovered) != nil {
 		return r
 	}
+	s.o.ReportViews(&r.Report)
 	if held, err := s.o.Versions.AcquireFor(ctx, views.Need{}); err == nil {
 		r.Position = held.Value.At
 		_ = held.Release()
@@ -226,6 +227,16 @@ func (s *Set) Members() []log.ShardMember {
 		m.Serving, m.Applied, m.Damaged = m.Reachable && h.Serving, h.Position, len(h.Streams.Lost) > 0
 	}
 	return members
+}
+
+// Reports implements mode.Parts.Reports.
+func (s *Set) Reports() (list []raft.Report) {
+	for _, m := range s.Members() {
+		if m.Reachable {
+			list = append(list, s.reports.of(m.ID).Report)
+		}
+	}
+	return list
 }
 
 // awaitsPublications reports whether a publication has yet to send changes of a sharded view from before this shard was split from a larger

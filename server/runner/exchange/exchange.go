@@ -138,7 +138,8 @@ func (e *exchange) awaitNextCut(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		waitCtx, cancel := context.WithTimeout(ctx, timeout)
-		held, err := e.Versions.AcquireFor(waitCtx, views.Need{At: log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}, Shared: true})
+		next := log.Position{Epoch: e.at.Epoch, Sequence: e.at.Sequence + 1}
+		held, err := e.Versions.AcquireFor(waitCtx, views.Need{At: next, Shared: true, IsPatient: true})
 		timedOut := waitCtx.Err() != nil
 		cancel()
 		if err == nil {

@@ -52,8 +52,8 @@ type sharedCutState struct {
 	// exemptSince has an entry for each slow view that was exempt from ending a step at the last cut. The value is the time of the last cut
 	// that applied to the view.
 	exemptSince map[delta.RelationID]time.Time
-	// areAwaited is set while some reader waits for cuts, so that they should be more frequent. It caches Options.AreCutsAwaited.
-	areAwaited bool
+	// members caches the result of Options.AskMembers.
+	members tick.Members
 	// expiredUntil has, for each relation, the instant up to which the latest order in the log (tick.Orders.Expire) expires its rows.
 	expiredUntil map[delta.RelationID]int64
 }
@@ -115,7 +115,7 @@ func (c *source) appendCutIfDue(ctx context.Context) (wait time.Duration) {
 	}
 	interval := cutEvery
 	// c.moment.Shared is false if other appends have been applied since the last cut.
-	if cuts.areAwaited && !c.moment.Shared {
+	if cuts.members.AwaitCuts && !c.moment.Shared {
 		interval = awaitedCutEvery
 	}
 	if since := time.Since(cuts.submittedAt); since < interval {

@@ -62,7 +62,7 @@ func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 			until = min(until, at.UnixMicro()-1)
 		}
 		until, due := c.findExpirableInShards(rel, until, now)
-		if !due || c.o.scheduler.isNeededForFill(rel.ID) {
+		if !due || c.o.scheduler.isNeededForFill(rel.ID, c.cuts.members.Saved) {
 			continue
 		}
 		if !c.o.isExpirySuspended(rel.Timing, now) {
@@ -113,8 +113,9 @@ func (s *scheduler) noteExpiredInputs(f *frame) {
 
 // isNeededForFill reports whether the rows of a relation must not expire yet, because a view may still be computed from them. That is so
 // if a view that reads the relation has yet to be computed. It is also so if such a view's definition is in no checkpoint yet, because a
-// replay would compute the view again.
-func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
+// replay would compute the view again. savedEverywhere is tick.Members.Saved. A member that has not saved the view would have to stop all its
+// views until it has: see awaitSaved.
+func (s *scheduler) isNeededForFill(id delta.RelationID, savedEverywhere log.Position) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for reader := range s.mu.plan.Readers(id) {
@@ -125,8 +126,28 @@ func (s *scheduler) isNeededForFill(id delta.RelationID) bool {
 		if k.Fill != nil || awaitsFill || k.unsavedDefinition != 0 {
 			return true
 		}
+		if rel, ok := s.mu.newest.Catalog.ByID(k.id); ok && !savedEverywhere.IsZero() && savedEverywhere.Less(rel.Since) {
+			return true
+		}
 	}
 	return false
+}
+
+// Saved returns a Position up to which this node has applied all definitions of views, and needs no old rows to compute those views again.
+// It never waits, so a member can call it while it answers the leader.
+func (r *Views) Saved() log.Position { return *r.source.saved.Load() }
+
+// findSaved computes the result of Saved.
+func (s *scheduler) findSaved() log.Position {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	saved := s.mu.newest.At
+	for _, before := range s.mu.unsaved {
+		if before.Less(saved) {
+			saved = before
+		}
+	}
+	return saved
 }
 
 // isExpirySuspended reports whether expiration is paused for a relation with the retention in t. The pause lasts for one retention period

@@ -59,7 +59,7 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		k.id, s.mu.byID[id] = id, k
 		defined = append(defined, k)
 		k.uncompiledDefinitions++
-		k.unsavedDefinition, s.mu.unsaved[k] = next, struct{}{}
+		k.unsavedDefinition, s.mu.unsaved[k] = next, t.From
 	}
 	for id, k := range dropped {
 		k.definitions = append(k.definitions, pendingDefinition{Definition: &view.Definition{Before: id}, tick: next})

@@ -228,6 +228,7 @@ func (c *source) completeCheckpoint() (err error) {
 // awaitSaved writes a checkpoint before the tick t if t expires input rows of a view whose definition is in no checkpoint yet. A later
 // replay would otherwise have to compute that view from rows that are gone. A node outside a cluster does so even during a replay, because
 // the replay may itself be interrupted and no other member has a copy of the view. It does so only once no store is ahead of the replay.
+// All views wait for this checkpoint, so the log's writer gives no such order while it knows of a member that would need it (isNeededForFill).
 func (c *source) awaitSaved(t *tick.Tick) error {
 	areStoresAligned := !c.pos.Less(c.o.StoresAlignedAt) && !c.pos.Less(c.o.TablesAt)
 	maySave := c.o.ReplayEnd.Less(t.To) || !c.o.Replicated && areStoresAligned

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/workers"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views/version"
@@ -62,8 +63,8 @@ type scheduler struct {
 		statesShared bool
 		running      []*step
 		backfills    []*task
-		// unsaved are the tasks whose newest definition is in no checkpoint yet.
-		unsaved map[*task]struct{}
+		// unsaved has the tasks whose newest definition is in no checkpoint yet, each with the Position before that definition's tick.
+		unsaved map[*task]log.Position
 		// claims counts the tasks of which some goroutine has taken exclusive use between two steps (tryClaim). stepsAwaitingMemory counts the
 		// running steps that wait for memory.
 		claims, stepsAwaitingMemory int
@@ -83,7 +84,7 @@ func newScheduler(o *options) *scheduler {
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, IsSlow: s.isSlow})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
-	s.mu.unsaved = map[*task]struct{}{}
+	s.mu.unsaved = map[*task]log.Position{}
 	s.tasks.Store(new([]*task))
 	return s
 }

@@ -58,6 +58,8 @@ type source struct {
 	bufferFullSince time.Time
 	// slowed has the relations whose writers must wait for a view (backlog.go). Any goroutine may load it.
 	slowed atomic.Pointer[relationSet]
+	// saved is the result of Views.Saved. Any goroutine may load it.
+	saved atomic.Pointer[log.Position]
 
 	time        timekeeping
 	cuts        sharedCutState
@@ -84,6 +86,7 @@ func newSource(o *options, start log.Position) *source {
 	c.columns = columnwriter.New(&o.Options, o.Replay, &c.pending, func() *ivm.StreamTracker { return c.time.streams })
 	c.checkpoints = checkpoints{at: start, isRequired: o.Rebuild != tick.FromLog}
 	c.isReplaying.Store(start.Less(o.ReplayEnd))
+	c.saved.Store(&start)
 	c.slowed.Store(&relationSet{})
 	c.listExpiring()
 	return c
@@ -168,6 +171,7 @@ func (r *Views) follow(ctx context.Context) error {
 		case <-heartbeats.C:
 			c.sendHeartbeat(ctx)
 			c.limitBacklogs()
+			c.saved.Store(new(c.o.scheduler.findSaved()))
 			c.endChecks(maxChecks)
 		// This timer only wakes the loop for appendCutIfDue below.
 		case <-cut.C:

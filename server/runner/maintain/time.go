@@ -104,7 +104,9 @@ func (c *source) sendHeartbeat(ctx context.Context) {
 	now, s := c.o.Clock.Now(), c.o.scheduler
 	isIdle := c.isLogIdle(now)
 	if isLeader := c.o.term.Load() != nil; isLeader {
-		c.cuts.areAwaited = c.o.AreCutsAwaited != nil && c.o.AreCutsAwaited()
+		if c.o.AskMembers != nil {
+			c.cuts.members = c.o.AskMembers()
+		}
 		isOverdue := time.Since(c.cuts.appliedAt) >= idleCutEvery
 		c.cuts.isWanted = c.cuts.isWanted || isOverdue
 		if isIdle && !c.cuts.isWanted {

@@ -114,9 +114,8 @@ type Options struct {
 	// OlderMembers reports whether the cluster may have members that run an earlier release. Checkpoints must then stay readable for that
 	// release, which supports partitioned state in fewer kinds of operators. OlderMembers may be nil.
 	OlderMembers func() bool
-	// AreCutsAwaited reports whether a reader on any member waits for a shared cut, a Position at which all members compute their views. The
-	// leader then appends such cuts more often. AreCutsAwaited may be nil.
-	AreCutsAwaited func() bool
+	// AskMembers returns what the members of a cluster have last reported to the leader. It may be nil.
+	AskMembers func() Members
 	// RecoveryPatience is how long a starting server waits for its views to recover before it serves the tables without them. 0 means that
 	// it waits until the views have recovered.
 	RecoveryPatience time.Duration
@@ -124,6 +123,15 @@ type Options struct {
 	WithoutViews bool
 	// Rebuild says from which source the missing stores are computed. With any value other than FromLog, Dir has no checkpoint.
 	Rebuild Rebuild
+}
+
+// Members is what the leader of a cluster takes into account of all members, itself included.
+type Members struct {
+	// AwaitCuts says that a reader on some member waits for a shared cut, a Position at which all members compute their views. The leader then
+	// appends such cuts more often.
+	AwaitCuts bool
+	// Saved is the lowest result of maintain.Views.Saved among the members, or zero if none has reported one.
+	Saved log.Position
 }
 
 // Rebuild says how a starting server computes the stores that are missing from its data directory, other than the heap of tables.
