@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// load is slow work on some relations. In its statements, $rows stands for NeighboursOptions.Rows, and "PRODUCE n" for a Kafka client that
-// sends n records to the topic big as fast as it can.
+// load is slow work on some relations. In its statements, $rows stands for NeighboursOptions.Rows, "PRODUCE n" for a Kafka client that
+// sends n records to the topic big as fast as it can, and "BACKUP" for a backup.
 type load struct {
 	name         string
 	prepare, run []string
@@ -24,7 +25,9 @@ const (
 		INSERT INTO big SELECT i, i % 5000, '2026-01-01'::timestamptz + i * interval '1 second' FROM generate_series(1, $rows) i`
 	countByKey = "CREATE MATERIALIZED VIEW heavy AS SELECT k, count(*) FROM big GROUP BY k"
 	readHeavy  = "SELECT * FROM heavy LIMIT 1"
-	keepTopic  = "ALTER TABLE big SET (keep_topic); DROP TABLE big"
+	// rankAll is a view that every write of the probes keeps busy, because it reads the view that they read.
+	rankAll   = "CREATE MATERIALIZED VIEW heavy AS SELECT id, rank() OVER (ORDER BY id + last % 2) FROM big, (SELECT max(last) AS last FROM last_readings) l WHERE id % 10 = 0"
+	keepTopic = "ALTER TABLE big SET (keep_topic); DROP TABLE big"
 )
 
 var loads = []load{
@@ -61,9 +64,10 @@ var loads = []load{
 		[]string{"DELETE FROM big WHERE id = 4", readHeavy}},
 	{"replacement", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, note FROM big"},
 		[]string{"CREATE OR REPLACE MATERIALIZED VIEW heavy AS SELECT id, upper(note) AS note FROM big"}},
-	// The slow view reads the view that the probes read.
-	{"reader", []string{bigTable, "CREATE MATERIALIZED VIEW heavy AS SELECT id, rank() OVER (ORDER BY id + last % 2) FROM big, (SELECT max(last) AS last FROM last_readings) l WHERE id % 10 = 0"},
-		[]string{readHeavy, readHeavy}},
+	{"reader", []string{bigTable, rankAll}, []string{readHeavy, readHeavy}},
+	{"backup", []string{bigTable, rankAll}, []string{readHeavy, "BACKUP"}},
+	{"truncation", []string{bigTable, countByKey}, []string{"TRUNCATE big", readHeavy}},
+	{"publication", []string{bigTable}, []string{"CREATE PUBLICATION heavy FOR TABLE big WITH (topic = 'heavy')", "UPDATE big SET k = 0", "DROP TABLE big"}},
 }
 
 // execute does the slow work.
@@ -71,9 +75,12 @@ func (l load) execute(ctx context.Context, s *server, conn *pgx.Conn, rows *stri
 	for _, statement := range l.run {
 		var records int
 		_, err := fmt.Sscanf(rows.Replace(statement), "PRODUCE %d", &records)
-		if err == nil {
+		switch {
+		case err == nil:
 			err = produceBig(ctx, s, records)
-		} else {
+		case statement == "BACKUP":
+			err = backUp(ctx, s)
+		default:
 			err = runAll(ctx, conn, rows, statement)
 		}
 		if err != nil {
@@ -81,6 +88,15 @@ func (l load) execute(ctx context.Context, s *server, conn *pgx.Conn, rows *stri
 		}
 	}
 	return nil
+}
+
+func backUp(ctx context.Context, s *server) error {
+	repo, err := os.MkdirTemp("", "miracledb-bench-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(repo) }()
+	return runSelf(ctx, "backup", "create", "--server", "http://"+s.http, "--repo", repo)
 }
 
 func produceBig(ctx context.Context, s *server, records int) error {

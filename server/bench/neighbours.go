@@ -23,7 +23,9 @@ type NeighboursOptions struct {
 	// Cases are names of loads, or idle; none: all.
 	Cases []string
 	// Mode is one of deploymentModes; "": single.
-	Mode     string
+	Mode string
+	// WarmUp is how long the probes run unmeasured before each load.
+	WarmUp   time.Duration
 	Progress Progress
 }
 
@@ -38,8 +40,8 @@ func (o NeighboursOptions) Validate() error {
 	if !o.isSingle() && (o.ServerOptions != ServerOptions{} || slices.Contains(o.Cases, "idle")) {
 		err = errors.Join(err, errs.New(errs.Invalid, "--against, --memory and the case idle need --mode single"))
 	}
-	if o.Rows < 0 {
-		err = errors.Join(err, errs.New(errs.Invalid, "--rows cannot be negative"))
+	if o.Rows < 0 || o.WarmUp < 0 {
+		err = errors.Join(err, errs.New(errs.Invalid, "--rows and --warm-up cannot be negative"))
 	}
 	return err
 }
@@ -81,7 +83,7 @@ func Neighbours(ctx context.Context, o NeighboursOptions) (*Result, error) {
 		if !chosen(o.Cases, l.name) || strings.HasSuffix(l.name, "erasure") && (o.Mode == "brokers" || o.Mode == "shards") { // No key can be erased from Kafka.
 			continue
 		}
-		if err := measure(l.name, func(d deployment) (Figures, error) { return l.measure(ctx, d, rows) }); err != nil {
+		if err := measure(l.name, func(d deployment) (Figures, error) { return l.measure(ctx, d, rows, o.WarmUp) }); err != nil {
 			return nil, err
 		}
 	}
@@ -106,7 +108,7 @@ func runAll(ctx context.Context, conn *pgx.Conn, rows *strings.Replacer, stateme
 }
 
 // measure returns the duration of the load, and the waits of the probes meanwhile.
-func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer) (Figures, error) {
+func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer, warmUp time.Duration) (Figures, error) {
 	s := d.writer
 	conn, err := s.connect(ctx)
 	if err != nil {
@@ -119,7 +121,7 @@ func (l load) measure(ctx context.Context, d deployment, rows *strings.Replacer)
 	if err := s.waitIdle(ctx, idleWindow/4); err != nil {
 		return Figures{}, err
 	}
-	p, err := startProbes(ctx, d)
+	p, err := startProbes(ctx, d, warmUp)
 	if err != nil {
 		return Figures{}, err
 	}

@@ -32,8 +32,8 @@ type probes struct {
 	waits    []time.Duration
 }
 
-// startProbes returns when each probe has seen its first write.
-func startProbes(ctx context.Context, d deployment) (*probes, error) {
+// startProbes returns when each probe has seen its first write, and warmUp has passed. The waits until then are not recorded.
+func startProbes(ctx context.Context, d deployment, warmUp time.Duration) (*probes, error) {
 	socket, _, err := websocket.Dial(ctx, "ws://"+d.reader.http+"/v1/subscribe?relation=followed_view", nil)
 	if err != nil {
 		return nil, err
@@ -59,6 +59,10 @@ func startProbes(ctx context.Context, d deployment) (*probes, error) {
 		p.group.Go(func() error { return p.run(ctx, d, one, sync.OnceFunc(started.Done)) })
 	}
 	started.Wait()
+	clock.Sleep(ctx, warmUp)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waits = nil
 	return p, nil
 }
 
@@ -93,11 +97,9 @@ func (p *probes) run(ctx context.Context, d deployment, one probe, started func(
 		if err != nil {
 			return err
 		}
-		if n > 1 { // the first round waits for the subscription or the topic
-			p.mu.Lock()
-			p.waits = append(p.waits, time.Since(began))
-			p.mu.Unlock()
-		}
+		p.mu.Lock()
+		p.waits = append(p.waits, time.Since(began))
+		p.mu.Unlock()
 		started()
 		clock.Sleep(ctx, probeEvery)
 	}

@@ -106,7 +106,7 @@ func (b *restoring) load(ctx context.Context) error {
 }
 
 // miracledb runs a command of this program.
-func (b *restoring) miracledb(ctx context.Context, args ...string) error {
+func runSelf(ctx context.Context, args ...string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -140,7 +140,7 @@ func (b *restoring) repo() string { return filepath.Join(b.dir, "repo") }
 
 func (b *restoring) backUp(ctx context.Context) error {
 	ours := func() error {
-		return b.miracledb(ctx, "backup", "create", "--server", "http://"+b.own.http, "--repo", b.repo())
+		return runSelf(ctx, "backup", "create", "--server", "http://"+b.own.http, "--repo", b.repo())
 	}
 	if err := b.timed("first backup", ours, func() error { return b.peer.run(ctx, "backup", "--type=full") }); err != nil {
 		return err
@@ -210,7 +210,7 @@ func (b *restoring) copyOnce(ctx context.Context, name, want string, beside bool
 		theirs = func() (err error) { peer, err = b.peer.restore(ctx); return err }
 	}
 	err := b.timed(name, func() error {
-		if err := b.miracledb(ctx, append(args, "--data", data)...); err != nil {
+		if err := runSelf(ctx, append(args, "--data", data)...); err != nil {
 			return err
 		}
 		started, _, err := startServer(ctx, data, "")
