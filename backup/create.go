@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -67,6 +68,8 @@ type CreateOptions struct {
 // Errors: Conflict (the repository is another cluster's), Unavailable (another writer, disk full), Corrupt (the repository is damaged where
 // the backup would continue), NotFound (the log's beginning is no longer kept).
 func Create(ctx context.Context, o CreateOptions) (m *Manifest, err error) {
+	// Compression keeps every core busy, so the server's requests need spare threads meanwhile.
+	defer workers.BeginRare()()
 	if o.Clock == nil {
 		o.Clock = clock.System{}
 	}
