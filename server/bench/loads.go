@@ -66,6 +66,11 @@ var loads = []load{
 		[]string{"CREATE OR REPLACE MATERIALIZED VIEW heavy AS SELECT id, upper(note) AS note FROM big"}},
 	{"reader", []string{bigTable, rankAll}, []string{readHeavy, readHeavy}},
 	{"backup", []string{bigTable, rankAll}, []string{readHeavy, "BACKUP"}},
+	// The states of these views together exceed the views' share of a small --memory.
+	{"eviction", []string{strings.ReplaceAll(bigTable, "$rows", "0"), "CREATE TABLE second (id int PRIMARY KEY, k int, note text)",
+		"CREATE MATERIALIZED VIEW heavy AS SELECT k, count(DISTINCT note) FROM big GROUP BY k", "CREATE MATERIALIZED VIEW other AS SELECT k, count(DISTINCT note) FROM second GROUP BY k",
+		"INSERT INTO second SELECT i, i % 5000, repeat(md5(i::text), 4) FROM generate_series(1, $rows) i", "SET miracledb.read = latest; TABLE other LIMIT 1"},
+		[]string{"INSERT INTO big SELECT i, i % 5000, repeat(md5(i::text), 4) FROM generate_series(1, 3 * $rows) i", readHeavy}},
 	{"truncation", []string{bigTable, countByKey}, []string{"TRUNCATE big", readHeavy}},
 	{"publication", []string{bigTable}, []string{"CREATE PUBLICATION heavy FOR TABLE big WITH (topic = 'heavy')", "UPDATE big SET k = 0", "DROP TABLE big"}},
 }

@@ -21,7 +21,7 @@ of a CREATE MATERIALIZED VIEW, and its MiB are what the server writes in 35 s.`,
 		Example: "  miracledb bench neighbours\n  miracledb bench neighbours --cases update,index --against ./miracledb-old",
 	}
 	cmd.Flags().IntVar(&o.Rows, "rows", 0, "rows of the relations that the slow statements work on (default 600000)")
-	cmd.Flags().StringSliceVar(&o.Cases, "cases", nil, "of none, update, batches, wide-rows, table-producer, stream-producer, final, stream-load, event-load, copy, rewrite, index, table-index, declaration, table-declaration, erasure, large-erasure, lookup, recursion, replacement, reader, backup, truncation, publication and idle (default all)")
+	cmd.Flags().StringSliceVar(&o.Cases, "cases", nil, "of none, update, batches, wide-rows, table-producer, stream-producer, final, stream-load, event-load, copy, rewrite, index, table-index, declaration, table-declaration, erasure, large-erasure, lookup, recursion, replacement, reader, backup, eviction, truncation, publication and idle (default all)")
 	cmd.Flags().StringVar(&o.Mode, "mode", "single", "where the clients read: single, a cluster's leader or follower, brokers, or shards")
 	cmd.Flags().DurationVar(&o.WarmUp, "warm-up", 0, "how long the clients run unmeasured first; a new Kafka broker needs about 15s to compile its code")
 	addCostFlags(cmd, &o.ServerOptions)

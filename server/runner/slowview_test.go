@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,9 +14,11 @@ import (
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
+	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -129,4 +134,55 @@ func produceUntilSlowed(t *testing.T, s *nodetest.Server) (admitted int) {
 	}
 	t.Fatal("the producer is never slowed")
 	return 0
+}
+
+// heldEvictions is a file system on which no store for evicted state can be created until open is closed.
+type heldEvictions struct {
+	vfs.FS
+	begun *atomic.Bool
+	open  <-chan struct{}
+}
+
+func (fs heldEvictions) Lock(path string) (io.Closer, error) {
+	if strings.Contains(path, tick.ScratchName) {
+		fs.begun.Store(true)
+		<-fs.open
+	}
+	return fs.FS.Lock(path)
+}
+
+// Small views grow in quick steps, until the state of an idle view has to make room for them.
+func TestEvictionOfALargeViewHoldsUpNoSmallView(t *testing.T) {
+	const smallViews = 24
+	var begun atomic.Bool
+	open := make(chan struct{})
+	s := nodetest.StartWith(t, node.Config{Memory: 512 * limit.MiB, Host: node.Host{FS: heldEvictions{vfs.Default, &begun, open}}})
+	release := sync.OnceFunc(func() { close(open) })
+	t.Cleanup(release)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "SET statement_timeout = '15s'", "CREATE TABLE big (k text) WITH (append_only)", "CREATE TABLE little (k text) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW large AS SELECT count(DISTINCT k) FROM big")
+	var names []string
+	for i := range smallViews {
+		names = append(names, fmt.Sprint("small", i))
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW small%d AS SELECT count(DISTINCT k || '%[1]d') FROM little", i))
+	}
+	insert := func(stream string, round, count int) string {
+		return fmt.Sprintf("INSERT INTO %s SELECT repeat('x', 1000) || '%d ' || i FROM generate_series(1, %d) i", stream, round, count)
+	}
+	for round := range 100 {
+		nodetest.Exec(t, c, insert("big", round, 400), "TABLE large")
+	}
+	for round, afterwards := 0, 3; afterwards > 0; round++ {
+		if begun.Load() {
+			afterwards--
+		} else if round > 1000 {
+			t.Fatal("no state is evicted")
+		}
+		nodetest.Exec(t, c, insert("little", round, 20), "SELECT FROM "+strings.Join(names, ", "))
+	}
+	release()
+	nodetest.Eventually(t, c, "SELECT state_bytes < 1e7 FROM miracledb_views WHERE name = 'large'", "t")
+	nodetest.Exec(t, c, insert("big", 0, 401))
+	answers(t, c, "TABLE large", "40001")
 }

@@ -22,7 +22,7 @@
 //   - A replay applies the log again after a start, up to the end that the log had then.
 //
 // Decisions that concern several views are made here too: when a checkpoint is written (saving.go), whose state is evicted from memory
-// (relief.go), when an idle log needs an append to advance its time (time.go), which rows expire (expiry.go), whose writers wait (backlog.go),
+// (memory.go), when an idle log needs an append to advance its time (time.go), which rows expire (expiry.go), whose writers wait (backlog.go),
 // and when steps wait to gather more ticks (linger.go).
 //
 // The package deliberately touches no circuit and no stored row.

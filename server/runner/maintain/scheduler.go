@@ -76,6 +76,8 @@ type scheduler struct {
 		due time.Time
 		// started is set while steps may begin. wasInterrupted is set once a step was interrupted, after which no checkpoint may be written.
 		started, wasInterrupted bool
+		// isEvicting is set while a goroutine frees memory on behalf of small views: see FitStateAfterStep.
+		isEvicting bool
 	}
 }
 
@@ -229,12 +231,17 @@ func (s *scheduler) fail(err error) {
 }
 
 // noteEnded is called when the task k becomes free, because its step has ended or a goroutine has called unclaim. It hands the task to
-// the first goroutine that waits for it in claim, and closes the channel that nextEnd has returned. The caller holds the mutex.
+// the first goroutine that waits for it in claim, and wakes the other waiters. The caller holds the mutex.
 func (s *scheduler) noteEnded(k *task) {
 	if len(k.claimants) > 0 && s.claimLocked(k) {
 		close(k.claimants[0])
 		k.claimants = k.claimants[1:]
 	}
+	s.wakeWaiters()
+}
+
+// wakeWaiters closes the channel that nextEnd has returned. The caller holds the mutex.
+func (s *scheduler) wakeWaiters() {
 	if s.mu.ended != nil {
 		close(s.mu.ended)
 		s.mu.ended = nil
@@ -271,15 +278,15 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 	}
 }
 
-// areViewsCaughtUp reports whether all views are at the newest tick. Backfills (k.Fill), which compute views whose definitions have not
-// committed, do not count. The caller holds the mutex.
+// areViewsCaughtUp reports whether all views are at the newest tick, and none is being evicted. Backfills (k.Fill), which compute views
+// whose definitions have not committed, do not count. The caller holds the mutex.
 func (s *scheduler) areViewsCaughtUp() bool {
 	for k := range s.eachAwake {
 		if k.Fill == nil {
 			return false
 		}
 	}
-	return true
+	return !s.mu.isEvicting
 }
 
 // tryClaim gives the caller exclusive use of the task k until unclaim, and reports whether it has done so. It fails if the task is in a

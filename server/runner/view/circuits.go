@@ -36,7 +36,7 @@ func (k *Task) stepCircuit(ctx context.Context, t *Step, b *viewstore.Batch) err
 			return err
 		}
 		// More calls of the circuit follow in this step. In between, state is evicted if memory is short, and the output so far is passed on.
-		k.fitState(true)
+		k.fitState()
 		return k.flushOutput(t)
 	})
 }
@@ -202,7 +202,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 // makeRoom evicts state to disk before the circuit is computed from its inputs, because that computation can evict only its own state.
 func (k *Task) makeRoom() {
 	k.Describe() // This publishes the view's status, which shows it as being computed.
-	k.fitState(true)
+	k.fitState()
 	for k.v.fillReason == stateLost && k.o.Memory != nil && k.o.Neighbours.NeedsRoom() {
 		if !k.o.Neighbours.EvictIdle() {
 			return

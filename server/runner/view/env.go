@@ -61,8 +61,11 @@ type Place interface {
 	// IsNewest reports whether a tick is the newest.
 	IsNewest(schedule.Tick) bool
 	// FitState evicts operator state of any view, this one included, to disk until the state of all views fits into memory. If that is
-	// impossible, it stops a view. isSlow says that the caller's step is expected to be slow, and so can afford to evict in advance.
-	FitState(isSlow bool)
+	// impossible, it stops a view.
+	FitState()
+	// FitStateAfterStep is FitState for the end of a step, and may leave the work to another goroutine. isSlow says that the step was expected
+	// to be slow, so that it is worth making room for the next one in advance.
+	FitStateAfterStep(isSlow bool)
 }
 
 // Neighbours is a task's access to the tasks of all views.

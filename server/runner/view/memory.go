@@ -45,8 +45,9 @@ type memoryUse struct {
 	needsSmallTicks bool
 }
 
-// noteMemory publishes the view's memory use in k.Memory, for other goroutines.
+// noteMemory publishes the view's memory use in k.Memory, for other goroutines. The status has sizes too, and is refreshed on request.
 func (k *Task) noteMemory() {
+	k.status.stale.Store(true)
 	m, v := &k.Memory, cmp.Or(k.v, &view{phase: stopped})
 	m.State.Store(int64(v.account.State()))
 	m.Evictable.Store(int64(v.evictableBytes()))
@@ -115,9 +116,9 @@ func (v *view) tryExceedPool(isLast bool) bool {
 }
 
 // fitState publishes the task's memory use, and then has the scheduler evict state to disk until the state of all views fits into memory.
-func (k *Task) fitState(isSlow bool) {
+func (k *Task) fitState() {
 	k.noteMemory()
-	k.scheduler.FitState(isSlow)
+	k.scheduler.FitState()
 }
 
 // Evict moves the view's state to disk. If that fails, the view stops.

@@ -213,7 +213,7 @@ func (d *Division) Divide(ctx context.Context, k *Task, t *Step) error {
 	// Clearing classifiedCatalog makes the next call of classify apply restrictInherited to the view's current circuit.
 	k.changedAt, v.classifiedCatalog = d.to, nil
 	v.stateVersion++
-	k.fitState(true)
+	k.fitState()
 	return nil
 }
 

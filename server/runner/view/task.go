@@ -87,8 +87,8 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 	if err := k.publishRows(ctx, t); err != nil {
 		return err
 	}
-	k.fitState(t.IsSlow)
-	k.status.stale.Store(true)
+	k.noteMemory()
+	k.scheduler.FitStateAfterStep(t.IsSlow)
 	if t.Definition != nil {
 		t.IsSaved = !k.needsCheckpoint()
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/changes"
 )
 
-// The operator state of all views shares one pool of memory. After a step, the view's task calls FitState, which frees memory in three stages:
+// The operator state of all views shares one pool of memory. After a step, fitState frees memory in three stages:
 //
 //  1. It evicts state to disk, beginning with the largest view that is not in a step (evictLargest).
 //  2. It suspends views, which also moves small states to disk and closes their stores of evicted state (suspendFirst).
@@ -29,16 +29,45 @@ const memoryWaitTimeout = 3 * time.Second
 // A view whose state is at most 1/smallShare of the memory pool is not stopped for lack of memory while a larger view keeps running.
 const smallShare = 64
 
-// FitState evicts state to disk until the state of all views fits into the memory pool. If that fails, it stops the views that
-// chooseVictim selects. Once the pool is half full, it also evicts in advance, to make room for the next steps. If isSlow is false, the
-// caller's step is expected to be quick, and it evicts in advance only if its own view has the most evictable state.
-func (k *task) FitState(isSlow bool) {
-	pool, s := k.s.o.Memory, k.s
+// FitState implements view.Place.
+func (k *task) FitState() { k.s.fitState(k, true) }
+
+// FitStateAfterStep implements view.Place. Evicting a large state takes seconds, for which the readers of a small view must not wait. Such a
+// view leaves the work to a goroutine. If memory runs out meanwhile, the next steps wait for it: see EvictIdle.
+func (k *task) FitStateAfterStep(isSlow bool) {
+	s := k.s
+	if s.o.Memory == nil || !s.isHalfFull() {
+		return
+	}
+	if isLarge := k.Memory.Evictable.Load() > 0; isLarge || len(s.byEvictable()) == 0 {
+		s.fitState(k, isSlow)
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.isEvicting || !isSlow && s.o.Memory.Excess() <= 0 {
+		return
+	}
+	s.mu.isEvicting = true
+	s.workers.Go(func() {
+		s.fitState(nil, isSlow)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.isEvicting = false
+		s.wakeWaiters()
+	})
+}
+
+// fitState evicts state to disk until the state of all views fits into the memory pool. If that fails, it stops the views that
+// chooseVictim selects. k is a task of which the caller has exclusive use, or nil. Once the pool is half full, fitState also evicts in
+// advance, to make room for the next steps. If isSlow is false, it does so only if k has the most evictable state.
+func (s *scheduler) fitState(k *task, isSlow bool) {
+	pool := s.o.Memory
 	if pool == nil {
 		return
 	}
 	for s.isHalfFull() {
-		mayEvictInAdvance := isSlow || s.hasMostEvictable(k)
+		mayEvictInAdvance := isSlow || k != nil && s.hasMostEvictable(k)
 		if !mayEvictInAdvance || !s.NeedsRoom() || !s.evictLargest(k) {
 			break
 		}
@@ -59,7 +88,7 @@ func (k *task) FitState(isSlow bool) {
 		}
 		// Other workers suspend views meanwhile, which changes all but not resident. So only resident may decide that a view must stop.
 		if resident <= pool.MaxState() {
-			// The state of a task that is running a step cannot be moved from here. That task calls FitState itself after its step.
+			// The state of a task that is running a step cannot be moved from here. That task calls fitState itself after its step.
 			list, _ := s.byReleasable()
 			if !s.suspendFirst(list, k) {
 				return
