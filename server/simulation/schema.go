@@ -78,6 +78,7 @@ var sizes = map[string]func(*node.Config){
 	"evicted-state":        func(c *node.Config) { c.Spill.State = true },
 	"frequent-checkpoints": func(c *node.Config) { c.Spill.Checkpoint = 20 },
 	"changes-on-disk":      func(c *node.Config) { c.Spill.Changes = 1 },
+	"small-backlog":        func(c *node.Config) { c.Spill.Backlog = 64 * limit.KiB },
 	"slow-views":           func(c *node.Config) { c.BeforeStep = delayStep },
 	"small-tail":           func(c *node.Config) { c.Log.TailBytes = 64 * limit.KiB },
 	"tiny-history":         func(c *node.Config) { c.History, c.Spill.Undo = time.Second, 1 },
