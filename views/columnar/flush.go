@@ -1,6 +1,7 @@
 package columnar
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -225,7 +226,8 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 		}
 		j.sources = append(j.sources, c)
 	}
-	toMerge := s.pickSegmentsToMerge(r, fresh, bytes/max(rows, 1), !all)
+	width := bytes / max(rows, 1)
+	toMerge := s.pickSegmentsToMerge(r, fresh, width, !all)
 	maps.DeleteFunc(toMerge, func(g *segmentState, _ bool) bool { return g.damage.Load() != nil })
 	if r.derived != nil {
 		r.keepOrder(toMerge) // The rows of an append-only view must stay in order.
@@ -233,6 +235,7 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 	var merged []flushInput
 	for _, g := range r.segments {
 		if toMerge[g] {
+			rows, bytes = rows+g.rows, bytes+g.rows*cmp.Or(g.width, width)
 			merged = append(merged, flushInput{segment: g, rows: g.rows, dead: g.dead.share(), arrivals: g.arrivals})
 			continue
 		}
@@ -246,6 +249,7 @@ func (s *Store) freezeRelation(r *relation, all bool) (*flushJob, error) {
 	r.dirty = false
 	if n := countLiveRows(j.sources); n > 0 {
 		j.segment = s.newSegment(r.id, s.newFileNumber(), relaxNotNull(r.schema, j.sources), n)
+		j.segment.width = bytes / rows
 	}
 	if len(j.vectors) > 0 {
 		j.deleted = &manifestFile{Number: s.newFileNumber()}
@@ -263,6 +267,10 @@ func countLiveRows(sources []flushInput) (n int64) {
 // largeFileBytes is the file size from which a segment of a relation without keys is no longer merged for being small, however few rows it
 // has.
 const largeFileBytes = 2 << 20
+
+// maxMergedBytes bounds the size in memory of the rows of small segments that one flush merges. Wide rows may compress into a small file, and
+// a tick that has filled the memory must wait for the running flush.
+const maxMergedBytes = 64 << 20
 
 // pickSegmentsToMerge chooses the old segments that a flush merges into its new segment. fresh is the number of live rows that the flush
 // takes from memory, and width is their average size in bytes. busy means that the flush runs to free memory, so the next flush may follow at
@@ -296,13 +304,16 @@ func (s *Store) pickSegmentsToMerge(r *relation, fresh, width int64, busy bool) 
 		}
 	}
 	if len(small) > 1 || total > 0 { // Merging a single small segment with nothing else would not lower the number of files.
+		room := int64(maxMergedBytes)
 		for _, g := range slices.Backward(small) {
 			live := g.rows - g.dead.count()
-			fits := total+live <= maxSegmentRows/4
-			isCheap := !busy && live*width <= int64(s.opts.RelationTail)
+			size := live * cmp.Or(g.width, width)
+			fits := total+live <= maxSegmentRows/4 && size <= room
+			isCheap := !busy && size <= int64(s.opts.RelationTail)
 			if fits && (live <= total || isCheap) {
 				toMerge[g] = true
 				total += live
+				room -= size
 			}
 		}
 	}

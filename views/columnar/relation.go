@@ -91,6 +91,8 @@ type segment struct {
 	appendsPath string
 	verified    atomic.Bool // this process has written the file, or has verified its checksum
 	damage      atomic.Pointer[error]
+	// width is the mean size of a row in memory. It is 0 unless this process has written the segment.
+	width int64
 	// statistics caches what the Parquet footer says about the columns. It is nil until a query needs it.
 	statistics atomic.Pointer[statistics]
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -178,5 +179,27 @@ func TestWideColumnEndsItsRowGroup(t *testing.T) {
 	})
 	if err != nil || read != rows {
 		t.Fatalf("%d rows, %v", read, err)
+	}
+}
+
+// A merge holds up every flush, and so the ticks of all relations. A segment's file may be small although its rows are large.
+func TestSegmentsOfCompressibleRowsAreNotMergedWithoutBound(t *testing.T) {
+	const flushes, rows, width = 16, 100, 200_000
+	s := openStore(t, Options{})
+	defer s.Close()
+	keys := slices.Repeat([]string{strings.Repeat("x", width)}, rows)
+	for i := range flushes + 1 {
+		if i == flushes {
+			keys = []string{"a narrow row says nothing about the earlier ones"}
+		}
+		change := RelationChange{Relation: stream, Rows: record(keys, make([]int64, len(keys)))}
+		if err := errors.Join(s.Apply(at(uint64(i+1)), change), s.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		for _, g := range s.apply.relations[stream].segments {
+			if g.rows*width > 150<<20 {
+				t.Fatalf("flush %d has written %d rows", i, g.rows)
+			}
+		}
 	}
 }
