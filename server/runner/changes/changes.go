@@ -19,6 +19,9 @@ const (
 	// smallChunk is the size up to which a chunk stays in memory even if the Buffer has exceeded Options.Memory, until it holds twice that
 	// much. Small chunks belong to fast views, which should not have to use a file because a slow view fills the memory.
 	smallChunk = 16 << 10
+	// maxMemory bounds the rows in memory whatever the size of a chunk, which is otherwise admitted as long as Options.Memory is not exceeded
+	// yet.
+	maxMemory = 128 << 20
 	// These constants estimate memory in bytes: columnOverhead for an Arrow array apart from its buffers, chunkOverhead for a Chunk apart from
 	// its rows, and appendBytes for an ivm.Append.
 	columnOverhead = 512
@@ -122,6 +125,9 @@ func (b *Buffer) Add(relation delta.RelationID, c Chunk, deltas Deltas) error {
 func (b *Buffer) fits(bytes int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.mu.memory+bytes > maxMemory {
+		return false
+	}
 	return b.mu.memory <= b.o.Memory || bytes <= smallChunk && b.mu.memory <= 2*b.o.Memory
 }
 

@@ -3,6 +3,7 @@ package changes
 import (
 	"fmt"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -89,5 +90,25 @@ func TestArrivalsOfJoinedTicks(t *testing.T) {
 	}
 	if want := []int{2, 5, 3, 0, 6, 7, 7}; !slices.Equal(ends, want) {
 		t.Errorf("the appends end at %v, want %v", ends, want)
+	}
+}
+
+// One such chunk in memory would count as a full Buffer, for which all views wait.
+func TestHugeChunkGoesToDisk(t *testing.T) {
+	space, err := spill.Open(spill.Options{Dir: filepath.Join(t.TempDir(), "spill")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := New(Options{Memory: 1 << 20, Spill: space, Retry: func(write func() error) error { return write() }})
+	defer b.Close()
+	rows, text := row.NewBuilder(nil, schema), row.NewText(strings.Repeat("x", 1<<20))
+	for range 130 {
+		rows.AppendRow(row.Row{row.NewInt(1), text, row.NewBool(true)})
+	}
+	if err := b.Add(7, Chunk{Tick: 1}, Deltas{7: {Relation: 7, Rows: rows.NewRecord()}}); err != nil {
+		t.Fatal(err)
+	}
+	if memory, disk, _ := b.Usage(); memory > 1<<20 || disk == 0 {
+		t.Errorf("%d bytes are in memory, and %d on disk", memory, disk)
 	}
 }
