@@ -18,8 +18,10 @@ import (
 // Its large batches are then written in the background, one at a time. At other times the log absorbs the burst, and the applier processes it
 // in fewer, larger ticks.
 const (
-	// maxUnappliedRecords is how many unapplied records a relation may have without its producers waiting.
+	// maxUnappliedRecords is how many unapplied records a relation may have without its producers waiting. A wide record counts
+	// once for every bytesPerRecord of its size.
 	maxUnappliedRecords = 4096
+	bytesPerRecord      = 1024
 	// maxFairnessWait bounds how long one append waits for the applier, because the applier itself may be blocked, by a full disk or during
 	// the server's start.
 	maxFairnessWait = 200 * time.Millisecond
@@ -33,6 +35,8 @@ type fairness struct {
 	wasRead atomic.Bool
 	// findJobs is maintain.Views.FindAwaited.
 	findJobs func([]*catalog.Record, []delta.RelationID) []*workers.Job
+	// widthOf is apply.Applier.Width.
+	widthOf func(log.TopicID) int64
 
 	mu struct {
 		sync.Mutex
@@ -142,7 +146,7 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	if !f.mayDelayOthers(id) {
 		return submit(a)
 	}
-	records := countRecords(a)
+	records := countRecords(a) * max(1, f.widthOf(a.Batches[0].Partition.Topic)/bytesPerRecord)
 	deadline := time.Now().Add(maxFairnessWait)
 	r.awaitTurn(ctx, id, deadline)
 	if records > maxUnappliedRecords {

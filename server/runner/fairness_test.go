@@ -13,8 +13,13 @@ import (
 )
 
 func TestFastProducerWaitsForTheApplier(t *testing.T) {
+	t.Run("narrow", func(t *testing.T) { testFastProducer(t, maxUnappliedRecords+1, 10) })
+	t.Run("wide", func(t *testing.T) { testFastProducer(t, 30, 200_000) })
+}
+
+func testFastProducer(t *testing.T, records int, width int64) {
 	var b record.Builder
-	for range maxUnappliedRecords + 1 {
+	for range records {
 		b.Add(0, nil, nil)
 	}
 	batch, err := b.Build()
@@ -28,6 +33,7 @@ func TestFastProducerWaitsForTheApplier(t *testing.T) {
 		r.fairness.findJobs = func(_ []*catalog.Record, ids []delta.RelationID) []*workers.Job {
 			return jobs.Find(func(id delta.RelationID) bool { return id == ids[0] })
 		}
+		r.fairness.widthOf = func(log.TopicID) int64 { return width }
 		var end log.Position
 		produce := func(when string, id delta.RelationID, want time.Duration) {
 			began := time.Now()

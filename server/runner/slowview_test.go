@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -185,4 +188,38 @@ func TestEvictionOfALargeViewHoldsUpNoSmallView(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT state_bytes < 1e7 FROM miracledb_views WHERE name = 'large'", "t")
 	nodetest.Exec(t, c, insert("big", 0, 401))
 	answers(t, c, "TABLE large", "40001")
+}
+
+// The records shrink to a two-hundredth in the log, so one read of the log has more rows than fit in memory.
+func TestReplayOfCompressedWideRowsWaitsForNoView(t *testing.T) {
+	if nodetest.OverKafka() {
+		t.Skip("only a single node serves early")
+	}
+	const records, width = 2000, 200_000
+	disk := pebblevfs.NewCrashableMem()
+	s := nodetest.StartWith(t, node.Config{Data: "/data", Host: node.Host{FS: disk}})
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE w (pad text) WITH (append_only)", "CREATE MATERIALIZED VIEW slow AS SELECT sum(length(pad)) FROM w",
+		"CREATE TABLE u (n int) WITH (append_only)", "CREATE MATERIALIZED VIEW quick AS SELECT count(*) FROM u")
+	saveCheckpoint(t, s)
+	var held heldViews
+	held.hold(findRelation(t, s, "slow"))
+	defer held.open()
+	producer := fixture.NewKafkaClient(t, s.Kafka, kgo.DefaultProduceTopic("w"), kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	value := fmt.Appendf(nil, `{"pad": "%s"}`, strings.Repeat("x", width))
+	for range records / 4 {
+		batch := []*kgo.Record{{Value: value}, {Value: value}, {Value: value}, {Value: value}}
+		fixture.MustSucceed(t, producer.ProduceSync(t.Context(), batch...).FirstErr())
+	}
+	config := node.Config{Data: copyCrashed(t, disk), Memory: 2 * limit.GiB, RecoveryPatience: time.Millisecond, BeforeStep: held.wait}
+	s.Stop(t)
+	growth := watchHeap(t)
+	defer time.AfterFunc(time.Minute, func() { t.Error("the start waits for the view"); held.open() }).Stop()
+	c = latest(t, nodetest.StartWith(t, config))
+	answers(t, c, "INSERT INTO u VALUES (1); COMMIT; TABLE quick", "1")
+	if growth() > records*width {
+		t.Errorf("the heap grew by %v", growth())
+	}
+	held.open()
+	answers(t, c, "TABLE slow", fmt.Sprint(records*width))
 }

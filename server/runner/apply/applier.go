@@ -169,7 +169,7 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	room := int64(a.o.Memory.Limit() / tickShare) // bytes of decoded rows that the tick may still take
 	for i := range entries {
 		records -= countRecords(&entries[i])
-		room -= sumRecords(&entries[i], a.widths.of)
+		room -= a.estimateBytes(&entries[i])
 		if isFull := min(room, records) < 0; isFull && i > 0 {
 			return i
 		}

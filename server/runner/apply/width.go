@@ -5,6 +5,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -20,10 +21,14 @@ const (
 	tickShare = 32
 	// unknownWidth is the size in bytes that is assumed for a row of a topic that has had no rows yet.
 	unknownWidth = 1024
+	// unknownExpansion is how much larger than in the log the compressed records of such a topic are assumed to be. LZ4 achieves no more.
+	unknownExpansion = 256
+	// rememberedRows is the weight, in rows, with which a topic's width enters its next estimate. A few narrow rows therefore do not make the
+	// applier forget that the others are wide.
+	rememberedRows = 1000
 )
 
-// widths has, for each topic, the mean size in bytes of a decoded row in the latest tick that held some of its rows in memory.
-// Background jobs update it too.
+// widths has, for each topic, the mean size in bytes of its recent decoded rows. Background jobs update it too.
 type widths struct{ byTopic sync.Map }
 
 func (w *widths) of(topic log.TopicID) int64 {
@@ -31,6 +36,36 @@ func (w *widths) of(topic log.TopicID) int64 {
 		return width.(int64)
 	}
 	return unknownWidth
+}
+
+// note updates the width of a topic with the given number of rows and their size. The width rises at once, and falls gradually.
+func (w *widths) note(topic log.TopicID, rows, bytes int64) {
+	width := bytes / rows
+	if earlier, ok := w.byTopic.Load(topic); ok {
+		width = max(width, (earlier.(int64)*rememberedRows+bytes)/(rememberedRows+rows))
+	}
+	w.byTopic.Store(topic, width)
+}
+
+// Width estimates the size in bytes of a decoded record of a topic. Any goroutine may call it.
+func (a *Applier) Width(topic log.TopicID) int64 { return a.widths.of(topic) }
+
+// estimateBytes estimates the size of an append's decoded rows.
+func (a *Applier) estimateBytes(e *log.Entry) int64 {
+	size := sumRecords(e, a.widths.of)
+	for _, b := range e.Batches {
+		if _, isKnown := a.widths.byTopic.Load(b.Partition.Topic); isKnown {
+			continue
+		}
+		rel, ok := a.o.Catalog.Current().ByTopic(b.Partition.Topic)
+		if !ok || !rel.IsTableOrStream() {
+			continue
+		}
+		if header, err := record.ParseHeader(b.Batch); err == nil && header.Codec() != record.None {
+			size += unknownExpansion * int64(len(b.Batch))
+		}
+	}
+	return size
 }
 
 // countRecords returns the number of records that take effect with an append.
@@ -52,7 +87,7 @@ func (w *widths) learnEdits(snap *catalog.Snapshot, all map[delta.RelationID][]h
 	for id, edits := range all {
 		// The estimate adds 8 bytes for each column, because a value such as NULL takes one byte when encoded and more when decoded.
 		if rel, ok := snap.ByID(id); ok {
-			w.byTopic.Store(rel.Topic, tick.EditBytes(edits...)/int64(len(edits))+8*int64(len(rel.Columns)))
+			w.note(rel.Topic, int64(len(edits)), tick.EditBytes(edits...)+8*int64(len(edits)*len(rel.Columns)))
 		}
 	}
 }
@@ -69,7 +104,7 @@ func (w *widths) learn(t *tick.Tick) {
 	}
 	for id, size := range sizes {
 		if rel, ok := t.Catalog.ByID(id); ok {
-			w.byTopic.Store(rel.Topic, size.bytes/size.rows)
+			w.note(rel.Topic, size.rows, size.bytes)
 		}
 	}
 }
