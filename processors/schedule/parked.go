@@ -3,7 +3,7 @@ package schedule
 import "github.com/miracledb/miracledb/internal/delta"
 
 // A task, which computes one view, is parked when its next step waits for the schedule's caller (the driver) and not for another task.
-// There are two causes: a table has yet to supply its changes (MarkPending), or the driver delays the slow steps so that they take more
+// There are two causes: a table has yet to supply its changes (MarkPending), or the driver delays steps so that they take more
 // ticks at once (Withhold). Supply and Release put all parked tasks back into the queue, where Next examines them again.
 
 // MarkPending records that the changes of the tables in the newest tick are not available yet. Their readers take that tick only after Supply.
@@ -24,24 +24,24 @@ func (s *Schedule[T]) Supply(tables []delta.RelationID) {
 	s.unpark()
 }
 
-// Withhold delays, until Release, each slow step whose first tick is at or after the given tick. The delayed steps can then cover more ticks
-// at once.
+// Withhold delays, until Release, each step that is not quick and whose first tick is at or after the given tick. The delayed steps can then
+// cover more ticks at once.
 func (s *Schedule[T]) Withhold(first Tick) { s.withheldFrom = first }
 
-// Release lets the slow steps that Withhold has delayed run.
+// Release lets the steps that Withhold has delayed run.
 func (s *Schedule[T]) Release() {
 	s.withheldFrom = never
 	s.unpark()
 }
 
 func (s *Schedule[T]) unpark() {
-	s.ready = append(s.ready, s.parked...)
+	s.queues[Quick] = append(s.queues[Quick], s.parked...)
 	s.parked = nil
 }
 
 func (s *Schedule[T]) isWithheld(step Step[T]) bool {
 	// step.From+1 is the step's first tick.
-	return step.From+1 >= s.withheldFrom && (step.Slow || s.options.IsSlow(step))
+	return step.From+1 >= s.withheldFrom && step.Class != Quick
 }
 
 // FindPendingTable returns a table that the awake task t reads, and whose changes are not available yet (see MarkPending). It returns 0 if

@@ -18,19 +18,19 @@ type world struct {
 	*Schedule[string]
 	tasks   map[string]*Task[string]
 	running map[string]Step[string]
-	// holds counts the holders of each stop. slow are the tasks whose steps are slow.
-	holds map[Tick]int
-	slow  map[string]bool
+	// holds counts the holders of each stop. classes has the class of each task's steps.
+	holds   map[Tick]int
+	classes map[string]Class
 	// preferred are the preferred ends, and merging the tasks that pass them.
 	preferred []Tick
 	merging   map[string]bool
 }
 
 func newWorld() *world {
-	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, slow: map[string]bool{}, merging: map[string]bool{}}
+	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, classes: map[string]Class{}, merging: map[string]bool{}}
 	w.Schedule = New(Options[string]{StopAfter: func(_ string, at Tick) Tick { return w.stopAfter(at) },
 		PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
-		IsSlow: func(s Step[string]) bool { return w.slow[s.Task.Value] }})
+		Classify: func(s Step[string]) Class { return w.classes[s.Task.Value] }})
 	return w
 }
 
@@ -80,7 +80,8 @@ func (w *world) tick(changed []string, wanted ...*Task[string]) (woken []string)
 
 // start begins all steps that may begin.
 func (w *world) start(slow bool) (steps []Step[string]) {
-	for s, ok := w.Next(true, slow); ok; s, ok = w.Next(true, slow) {
+	isFull := ByClass[bool]{Slow: !slow}
+	for s, ok := w.Next(isFull); ok; s, ok = w.Next(isFull) {
 		w.running[s.Task.Value], steps = s, append(steps, s)
 	}
 	return steps
@@ -126,7 +127,9 @@ func (w *world) run(verb string, words []string) (out []string) {
 	case "release":
 		w.holds[number]--
 	case "slow":
-		w.slow[words[0]] = true
+		w.classes[words[0]] = Slow
+	case "medium":
+		w.classes[words[0]] = Medium
 	case "timed":
 		w.SetTimed(w.tasks[words[0]], true)
 	case "start": // start [light]: prints the steps that begin
@@ -239,7 +242,7 @@ func TestRandomSchedules(t *testing.T) {
 					w.run("prefer", nil)
 				}
 				w.merging[names[r.IntN(len(names))]] = r.IntN(3) == 0
-				w.slow[names[r.IntN(len(names))]] = r.IntN(2) == 0
+				w.classes[names[r.IntN(len(names))]] = Class(r.IntN(3))
 				w.run([]string{"withhold", "resume"}[r.IntN(2)], nil)
 				for _, name := range w.tick(names[r.IntN(2):][:1]) {
 					shown[name] = w.Newest() - 1

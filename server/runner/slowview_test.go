@@ -18,6 +18,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -222,4 +223,34 @@ func TestReplayOfCompressedWideRowsWaitsForNoView(t *testing.T) {
 	}
 	held.open()
 	answers(t, c, "TABLE slow", fmt.Sprint(records*width))
+}
+
+// Slow steps begin a few at a time, so a step that queued behind them would begin last.
+func TestMediumStepPassesTheQueueOfSlowSteps(t *testing.T) {
+	var held heldViews
+	var begun atomic.Int64
+	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
+		if _, isHeld := held.ids.Load(id); isHeld {
+			begun.Add(1)
+		}
+		held.wait(ctx, id)
+	}})
+	t.Cleanup(held.open)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE big (n int) WITH (append_only)", "CREATE TABLE little (n int) WITH (append_only)",
+		"CREATE MATERIALIZED VIEW light AS SELECT count(*) FROM little")
+	heavyViews := 50 * workers.Cores()
+	for i := range heavyViews {
+		name := fmt.Sprint("heavy", i)
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" AS SELECT count(*) FROM big", "TABLE "+name)
+		rel, _ := s.Catalog.Current().Lookup("public", name)
+		held.hold(rel.ID)
+	}
+	nodetest.Exec(t, c, "INSERT INTO big SELECT generate_series(1, 40000)")
+	nodetest.Until(t, "a slow step to begin", func() bool { return begun.Load() > 0 })
+	nodetest.Exec(t, c, "INSERT INTO little SELECT generate_series(1, 1000)")
+	answers(t, c, "TABLE light", "1000")
+	if begun.Load() == int64(heavyViews) {
+		t.Error("the light view has waited until all heavy views had begun their steps")
+	}
 }

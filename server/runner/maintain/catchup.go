@@ -78,4 +78,4 @@ func (s *scheduler) findCommit(after schedule.Tick) (schedule.Tick, bool) {
 // mergesCommits reports whether one step of the task may cover several SQL commits. It implements schedule.Options.Merges. A view without
 // an incremental form always merges, because its query needs a snapshot of the database at the step's end, and the snapshot at an earlier
 // commit may be closed already.
-func (k *task) mergesCommits() bool { return k.catchUp.isTooSlow || k.isRecomputed || k.Fill != nil }
+func (k *task) mergesCommits() bool { return k.catchUp.isTooSlow || k.isRecomputed || k.isBackfill() }

@@ -9,7 +9,7 @@
 // chooses the steps, and the scheduler runs them on workers (scheduler.go). The catalog determines which task reads which (graph.go). Other
 // goroutines reach all of this through Views (views.go).
 //
-// The package uses these words, beside those that package schedule defines (awake, idle, stop, boundary, slow, claim):
+// The package uses these words, beside those that package schedule defines (awake, idle, stop, boundary, class, claim):
 //
 //   - A frame records the end of a tick: its Position, catalog, time and version (frames.go).
 //   - A hold is a counted reference that keeps a version open. Steps end at the frames whose versions are held.

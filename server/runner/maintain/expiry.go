@@ -123,7 +123,7 @@ func (s *scheduler) isNeededForFill(id delta.RelationID, savedEverywhere log.Pos
 		// A view awaits its computation from all input rows (its fill) if it has not stopped (Program) but has no state (Running). A view without
 		// an incremental form (isRecomputed) does not count. k.Fill is set for a backfill, which computes a view before its definition commits.
 		awaitsFill := !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed
-		if k.Fill != nil || awaitsFill || k.unsavedDefinition != 0 {
+		if k.isBackfill() || awaitsFill || k.unsavedDefinition != 0 {
 			return true
 		}
 		if rel, ok := s.mu.newest.Catalog.ByID(k.id); ok && !savedEverywhere.IsZero() && savedEverywhere.Less(rel.Since) {

@@ -198,7 +198,7 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 	for _, place := range s.mu.plan.Advance(changed, places, func(k *task) delta.RelationID { return k.id }) {
 		k := place.Value
 		k.from, k.behindSince = s.mu.newest, f.Moment.Now
-		if s.mu.newestVersion != nil && k.Fill == nil {
+		if s.mu.newestVersion != nil && !k.isBackfill() {
 			k.servedVersion = s.mu.newestVersion.Retain()
 		}
 	}
@@ -272,7 +272,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	t.planned, t.end = ticks, end
 	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
-		Records: end.records - k.from.records, IsSlow: ticks.Slow, HasWritten: k.wroteAt >= ticks.To}
+		Records: end.records - k.from.records, IsQuick: ticks.Class == schedule.Quick, HasWritten: k.wroteAt >= ticks.To}
 	if end.version == s.mu.candidateVersion { // The step takes over the reference to the snapshot that findStop has acquired.
 		t.Version, s.mu.candidateVersion = s.mu.candidateVersion, nil
 	}
@@ -292,7 +292,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 		k.expiredInputs = k.expiredInputs[1:]
 	}
 	// IsRead tells the step whether another view needs its output. RelationAfter is the view's id after any new definition in the step.
-	if k.Fill == nil {
+	if !k.isBackfill() {
 		t.IsRead = s.mu.plan.IsRead(k.RelationAfter(&t.Step), ticks.To)
 	}
 	return t
@@ -326,7 +326,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 		s.noteSaved(k)
 	}
 	k.from, k.behindSince = t.end, t.Frame.Moment.Now
-	k.wasSlow = time.Since(t.began) > 2*quickTimeSlice
+	k.noteDuration(time.Since(t.began))
 	if t.Wrote {
 		k.nextRecomputeAt = time.Now().Add(recomputePauseFactor * time.Since(t.began))
 	}
@@ -410,7 +410,7 @@ func (k *task) dropVersions() []versionRef {
 func (s *scheduler) findComplete() log.Position {
 	at := s.mu.newest.At
 	for k := range s.eachAwake {
-		if k.Fill == nil && k.from.At.Less(at) {
+		if !k.isBackfill() && k.from.At.Less(at) {
 			at = k.from.At
 		}
 	}

@@ -99,8 +99,8 @@ func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.eachAwake {
-		isBackfill, isSelected := k.Fill != nil, id == 0 || id == k.id
-		if !isBackfill && isSelected && k.from.At.Less(s.mu.newest.At) {
+		isSelected := id == 0 || id == k.id
+		if !k.isBackfill() && isSelected && k.from.At.Less(s.mu.newest.At) {
 			holds = append(holds, views.HistoryHold{Relation: k.id, After: k.from.At})
 		}
 	}

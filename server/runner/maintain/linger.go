@@ -3,7 +3,7 @@ package maintain
 import "time"
 
 // A step rewrites each row of a view that its events touch, however many events touch that row. A fast view would take a burst of events
-// in many small steps, and write intermediate states that nobody reads. During a burst, the steps that are expected to be slow therefore
+// in many small steps, and write intermediate states that nobody reads. During a burst, the steps that are not quick therefore
 // linger, as a Kafka producer does, and then process all waiting ticks together. The wait ends as soon as a query or a subscriber needs a
 // view that is not up to date, so it delays neither.
 
@@ -19,7 +19,7 @@ type burst struct {
 	ended chan struct{}
 }
 
-// linger is called after a tick with the given number of records has been added. It delays the slow steps, so that they merge more ticks,
+// linger is called after a tick with the given number of records has been added. It delays steps, so that they merge more ticks,
 // once enough records have arrived without a break. The caller holds the mutex.
 func (s *scheduler) linger(records int64) {
 	l, now := &s.mu.burst, time.Now()
@@ -65,7 +65,7 @@ func (s *scheduler) startLingeringSteps() {
 	}
 }
 
-// endLinger ends the delay that linger has imposed on slow steps, so that the next call of dispatch starts them. The caller holds the
+// endLinger ends the delay that linger has imposed on steps, so that the next call of dispatch starts them. The caller holds the
 // mutex.
 func (s *scheduler) endLinger() {
 	if l := &s.mu.burst; l.ended != nil {

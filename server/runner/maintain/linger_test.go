@@ -24,7 +24,7 @@ func newLoaded() *loaded {
 	o.LargeTick, o.Versions = 100, &views.Latest[*version.Version]{}
 	s := newScheduler(o)
 	s.mu.newest = &frame{}
-	k := &task{wasSlow: true, isRecomputed: true}
+	k := &task{longSteps: 2, isRecomputed: true}
 	s.mu.plan.SetInputs(schedule.NewTask(k), []schedule.Input[*task]{{Relation: loadedStream}})
 	return &loaded{scheduler: s}
 }
@@ -46,7 +46,7 @@ func (l *loaded) catchUp(pause time.Duration) bool {
 	synctest.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if step, ok := l.mu.plan.Next(true, true); ok {
+	if step, ok := l.mu.plan.Next(schedule.ByClass[bool]{}); ok {
 		l.mu.plan.Finish(step)
 		l.steps++
 	}

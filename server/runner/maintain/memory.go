@@ -120,12 +120,12 @@ func (s *scheduler) isMemoryShort() bool {
 	return s.o.Memory.Busy() || buffers > s.o.Memory.Limit()/3
 }
 
-// estimateBuffers estimates the memory that a slow step uses outside the memory pool, as four times the size of its input. One copy is
+// estimateBuffers estimates the memory that a step uses outside the memory pool, as four times the size of its input. One copy is
 // the input itself, and three are the output: as Arrow columns, as encoded rows and in the write batch. The input counts only up to
 // QueueBytes, because a larger input is processed in pieces.
 func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	const copies = 4
-	if !next.Slow {
+	if next.Class == schedule.Quick {
 		return 0
 	}
 	var input int64

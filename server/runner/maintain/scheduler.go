@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
@@ -19,19 +18,7 @@ import (
 // Each view has a task, which advances in steps over ranges of ticks (batches of appends). The scheduler runs these steps on worker
 // goroutines: dispatch hands the steps from beginNextStep to workers, and a worker calls finish after each step. Between two steps, another
 // goroutine can claim a task, which gives it exclusive use of the task (claim, tryClaim and unclaim).
-//
-// The scheduler classifies each step in advance as slow or quick (isSlow). Quick steps run one after the other in one goroutine, because most
-// take less time than waking another goroutine would. Slow steps run in parallel, one on each core, or one at a time while memory is short. A
-// step cannot be preempted. Once it has run for longer than the time slice of its kind, it therefore no longer counts against these limits,
-// and the next step begins beside it.
-const (
-	quickTimeSlice = 5 * time.Millisecond
-	slowTimeSlice  = 100 * time.Millisecond
-	// lowMemoryTimeSlice replaces slowTimeSlice while the running steps have taken much of the memory.
-	lowMemoryTimeSlice = 2 * time.Second
-	// parallelRows is the number of input rows from which a step counts as slow, and so may run in parallel with other steps.
-	parallelRows = 512
-)
+// admission.go decides when a step may begin.
 
 // scheduler runs the steps that a schedule.Schedule chooses. The goroutine that applies the ticks adds them to the schedule: see
 // frames.go.
@@ -84,55 +71,21 @@ type scheduler struct {
 func newScheduler(o *options) *scheduler {
 	s := &scheduler{o: o, handoff: make(chan *step)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, IsSlow: s.isSlow})
+	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, Classify: s.classify})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
 	s.mu.unsaved = map[*task]log.Position{}
 	s.tasks.Store(new([]*task))
 	return s
 }
 
-// isSlow reports whether a step is expected to be slow. It implements schedule.Options.IsSlow.
-func (s *scheduler) isSlow(next schedule.Step[*task]) bool {
-	k := next.Task.Value
-	if k.wasSlow || len(k.definitions) > 0 {
-		return true
-	}
-	// A view that has no state (Running) and has not stopped (Broken) must first be computed from all its input rows.
-	if needsFill := !k.Latest().Running && k.Latest().Broken == nil; needsFill {
-		return true
-	}
-	// When memory is short, any step of a view with a large or evicted state counts as slow, because even a few rows can read or release much
-	// of that state. If such steps counted as quick, more and more of them would begin while they all wait for memory.
-	if pool := s.o.Memory; pool.Busy() && (k.Memory.Evicted.Load() || limit.Bytes(k.Memory.State.Load()) > pool.Size/smallShare) {
-		return true
-	}
-	rows := 0
-	for in := range s.mu.plan.InputsOf(next) {
-		rows += s.o.Changes.CountRows(in.Relation, next.From, next.To)
-	}
-	return int64(rows) >= min(parallelRows, s.o.LargeTick)
-}
-
 // beginNextStep begins a step, or returns nil if none may begin now. The caller holds the mutex.
 func (s *scheduler) beginNextStep() *step {
-	if quick, slow := s.mu.plan.Waiting(); !quick && !slow || !s.mu.started {
+	if _, waits := s.mu.plan.Waiting(); !waits || !s.mu.started {
 		return nil
 	}
 	now := time.Now()
-	timeLimit, freeSlots := slowTimeSlice, workers.Cores()
-	if s.isMemoryShort() {
-		timeLimit, freeSlots = lowMemoryTimeSlice, 1
-	}
-	mayBeginQuick := true
-	for _, t := range s.mu.running {
-		if age := now.Sub(t.began); t.IsSlow && age < timeLimit {
-			freeSlots--
-		} else if !t.IsSlow && age < quickTimeSlice {
-			mayBeginQuick = false
-		}
-	}
 	defer s.releaseCandidate()
-	ticks, ok := s.mu.plan.Next(mayBeginQuick, freeSlots > 0)
+	ticks, ok := s.mu.plan.Next(s.findFullClasses(now))
 	if !ok {
 		return nil
 	}
@@ -151,13 +104,13 @@ func (s *scheduler) dispatch() {
 			s.workers.Go(func() { s.work(t) })
 		}
 	}
-	quick, slow := s.mu.plan.Waiting()
-	if !quick && !slow || !s.mu.started {
+	quickest, waits := s.mu.plan.Waiting()
+	if !waits || !s.mu.started {
 		return
 	}
 	// The waiting steps may begin once the running steps have used up their time slices. No event marks that moment, so a timer checks again.
 	wait := slowTimeSlice / 2
-	if quick {
+	if quickest == schedule.Quick {
 		wait = quickTimeSlice
 	}
 	if due := time.Now().Add(wait); s.mu.due.IsZero() || due.Before(s.mu.due) {
@@ -211,10 +164,10 @@ func (s *scheduler) finish(t *step, err error) *step {
 	// all relations.
 	t.Version = nil
 	s.noteEnded(t.planned.Task.Value)
-	wasSlow := t.IsSlow
+	wasQuick := t.IsQuick
 	next := s.beginNextStep()
 	// The cleanup is left out between consecutive quick steps, and is done when the series ends.
-	if next == nil || wasSlow {
+	if next == nil || !wasQuick {
 		unused = append(unused, s.forgetPassed()...)
 	}
 	s.dispatch()
@@ -282,7 +235,7 @@ func (s *scheduler) await(ctx context.Context, holds func() bool) error {
 // whose definitions have not committed, do not count. The caller holds the mutex.
 func (s *scheduler) areViewsCaughtUp() bool {
 	for k := range s.eachAwake {
-		if k.Fill == nil {
+		if !k.isBackfill() {
 			return false
 		}
 	}

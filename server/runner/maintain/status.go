@@ -43,7 +43,7 @@ func (s *scheduler) isInLongStep(k *task) bool {
 func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !k.scheduled.Awake() || k.Fill != nil || k.behindSince.IsZero() {
+	if !k.scheduled.Awake() || k.isBackfill() || k.behindSince.IsZero() {
 		return 0, nil
 	}
 	cause := s.mu.plan.FindCause(k.scheduled)
@@ -72,7 +72,7 @@ func (r *Views) Status() (list []version.Status) {
 	for _, k := range tasks {
 		if one, ok := k.Status(); ok {
 			one.Lag, one.WaitsFor = s.findLag(k)
-			if k.Fill == nil {
+			if !k.isBackfill() {
 				one.Relation = r.newest(one.Relation)
 			}
 			one.WaitsFor = r.newest(one.WaitsFor)

@@ -57,9 +57,11 @@ type task struct {
 	// wroteAt is the tick that was newest when the task last finished writing the view's rows. The snapshots of later ticks include that
 	// write, whereas those up to wroteAt may lack it.
 	wroteAt schedule.Tick
-	// wasSlow is set if the last step took too long to count as quick. lastStepTimes has the durations of the last two steps that wrote rows
-	// and ended at a shared cut, where all members of a cluster end a tick. The later step comes last.
-	wasSlow       bool
+	// wasSlow is set if the last step took too long to count as quick. longSteps counts the latest steps in a row that outlasted slowTimeSlice.
+	wasSlow   bool
+	longSteps int
+	// lastStepTimes has the durations of the last two steps that wrote rows and ended at a shared cut, where all members of a cluster end a
+	// tick. The later step comes last.
 	lastStepTimes [2]time.Duration
 	catchUp       catchUpMeter
 	// dependsOnStepEnds is set if the view's rows may depend on where its steps end, as those of a temporal join do.
@@ -128,9 +130,9 @@ func (t *step) run(ctx context.Context) error {
 	k := t.planned.Task.Value
 	// A step that computes for long is registered as long work until run returns. The Go runtime then gets spare threads, so that client
 	// requests need not wait for a thread. BeginRare, which is for definitions and backfills, takes effect sooner than BeginLong.
-	if t.Definition != nil || k.Fill != nil {
+	if t.Definition != nil || k.isBackfill() {
 		defer workers.BeginRare()()
-	} else if t.IsSlow {
+	} else if !t.IsQuick {
 		defer workers.BeginLong()()
 	}
 	if t.visitDue != nil {
@@ -142,7 +144,7 @@ func (t *step) run(ctx context.Context) error {
 		return t.restore(k)
 	}
 	// A step to a tick without changes (repeatFrame) only runs the visit's function, if there is one, and leaves the circuit alone.
-	if visit := t.end.visit; visit != nil && k.Fill == nil {
+	if visit := t.end.visit; visit != nil && !k.isBackfill() {
 		if visit.do != nil {
 			visit.do(k)
 		}

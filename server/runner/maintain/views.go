@@ -281,7 +281,7 @@ func (r *Views) Taken(id delta.RelationID) log.Position {
 	var visit func(delta.RelationID)
 	visit = func(id delta.RelationID) {
 		for place := range s.mu.plan.Readers(id) {
-			if k := place.Value; k.Fill == nil && !seen[k] {
+			if k := place.Value; !k.isBackfill() && !seen[k] {
 				seen[k] = true
 				if place.Awake() && k.from.At.Less(at) {
 					at = k.from.At

@@ -35,7 +35,7 @@ func (s *scheduler) beginVisit(do func(*task)) *visit {
 	v.tick = s.mu.plan.Newest()
 	// The tasks that are behind include those of dropped views, which must have finished their last steps too.
 	for k := range s.eachAwake {
-		if k.Fill == nil {
+		if !k.isBackfill() {
 			k.visitAhead = v
 			v.remaining++
 		}

@@ -63,8 +63,8 @@ type Place interface {
 	// FitState evicts operator state of any view, this one included, to disk until the state of all views fits into memory. If that is
 	// impossible, it stops a view.
 	FitState()
-	// FitStateAfterStep is FitState for the end of a step, and may leave the work to another goroutine. isSlow says that the step was expected
-	// to be slow, so that it is worth making room for the next one in advance.
+	// FitStateAfterStep is FitState for the end of a step, and may leave the work to another goroutine. isSlow says that the step was not
+	// expected to be quick, so that it is worth making room for the next one in advance.
 	FitStateAfterStep(isSlow bool)
 }
 

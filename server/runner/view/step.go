@@ -63,8 +63,8 @@ type Step struct {
 	Inputs  []Input
 	// Definition is nil unless the step changes the view's definition.
 	Definition *Definition
-	// IsSlow says that the step is expected to be slow.
-	IsSlow bool
+	// IsQuick says that the step is expected to be quick.
+	IsQuick bool
 	// IsRead says that other tasks need the view's changes.
 	IsRead bool
 	// ExpiredInputs are those of Inputs whose rows may expire in any tick of the step.

@@ -88,7 +88,7 @@ func (k *Task) Take(ctx context.Context, t *Step) error {
 		return err
 	}
 	k.noteMemory()
-	k.scheduler.FitStateAfterStep(t.IsSlow)
+	k.scheduler.FitStateAfterStep(!t.IsQuick)
 	if t.Definition != nil {
 		t.IsSaved = !k.needsCheckpoint()
 	}
