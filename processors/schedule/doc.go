@@ -22,6 +22,6 @@
 // A task waits for the tables and tasks whose changes it reads, but normally not for its readers. The exception is a reader that inspects a
 // producer's state during its own steps. Such a reader holds the producer, which then waits after each step until the reader has caught up.
 //
-// The driver classifies each step in advance as quick, medium or slow. The classes have separate queues, so that the driver can limit each
+// The driver classifies each step in advance as quick, medium or slow. Each class and origin has its own queue, which the driver can limit
 // separately. Between two steps the driver may claim a task, which gives the driver exclusive use of the task's state.
 package schedule

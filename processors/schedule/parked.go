@@ -35,13 +35,13 @@ func (s *Schedule[T]) Release() {
 }
 
 func (s *Schedule[T]) unpark() {
-	s.queues[Quick] = append(s.queues[Quick], s.parked...)
+	s.ready = append(s.ready, s.parked...)
 	s.parked = nil
 }
 
 func (s *Schedule[T]) isWithheld(step Step[T]) bool {
 	// step.From+1 is the step's first tick.
-	return step.From+1 >= s.withheldFrom && step.Class != Quick
+	return step.From+1 >= s.withheldFrom && step.Queue.Class != Quick
 }
 
 // FindPendingTable returns a table that the awake task t reads, and whose changes are not available yet (see MarkPending). It returns 0 if

@@ -66,26 +66,14 @@ type span struct{ from, to Tick }
 // Awake reports whether the task has steps to take or to finish.
 func (t *Task[T]) Awake() bool { return t.awake }
 
-// Class says how long a step is expected to take. Each class has its own queue, so no step waits behind steps of a slower class.
-type Class uint8
-
-const (
-	Quick Class = iota
-	Medium
-	Slow
-)
-
-// ByClass has a value for each Class.
-type ByClass[V any] [Slow + 1]V
-
 // Step is the work of a task on the ticks in (From, To].
 type Step[T any] struct {
 	Task     *Task[T]
 	From, To Tick
-	Class    Class
+	Queue    Queue
 }
 
-// Options are the callbacks by which a Schedule asks its caller where steps should end, and how slow they are. The argument of type T is a
+// Options are the callbacks by which a Schedule asks its caller where steps should end, and where they wait for their turn. The argument of type T is a
 // task's Value.
 type Options[T any] struct {
 	// StopAfter returns the first tick after the given one at which a query may want to read the task's view (a stop). The argument is
@@ -100,8 +88,8 @@ type Options[T any] struct {
 	// also do so for the tasks that read this task. The task must neither inspect another task's state nor have its own state inspected
 	// (Input.Held).
 	Passes func(T, Tick) bool
-	// Classify returns the class of a step.
-	Classify func(Step[T]) Class
+	// Classify returns the queue in which a step waits for its turn.
+	Classify func(Step[T]) Queue
 }
 
 // Schedule is the state of all tasks. It is not safe for concurrent use.
@@ -113,8 +101,9 @@ type Schedule[T any] struct {
 	awake             map[*Task[T]]struct{}
 	timed             map[*Task[T]]struct{} // the tasks that every tick wakes
 	readers           map[delta.RelationID][]*edge[T]
-	// queues has the tasks that wait for their turn. A task enters the queue of quick steps, and moves on if Next finds its step to be slower.
-	queues ByClass[[]*Task[T]]
+	// ready is the queue of quick steps, which each task enters first. queues has the other queues that are not empty, in the order of their turns.
+	ready  []*Task[T]
+	queues []waiting[T]
 	// pendingTicks has, for each table, the ticks whose changes are not available yet, oldest first. MarkPending adds a tick, and Supply removes it.
 	pendingTicks map[delta.RelationID][]Tick
 	// withheldFrom is the first tick for which Withhold delays steps, or never if none are delayed.
@@ -290,62 +279,6 @@ func (s *Schedule[T]) At(t *Task[T]) Tick {
 	return s.newest
 }
 
-func (s *Schedule[T]) enqueue(t *Task[T]) {
-	if !t.queued {
-		t.queued = true
-		s.queues[Quick] = append(s.queues[Quick], t)
-	}
-}
-
-// Waiting returns the quickest class in whose queue a task waits, and reports whether there is one.
-func (s *Schedule[T]) Waiting() (Class, bool) { return s.findQueue(ByClass[bool]{}) }
-
-// findQueue returns the quickest class that is not full and in whose queue a task waits.
-func (s *Schedule[T]) findQueue(isFull ByClass[bool]) (Class, bool) {
-	for class := range s.queues {
-		if !isFull[class] && len(s.queues[class]) > 0 {
-			return Class(class), true
-		}
-	}
-	return 0, false
-}
-
-// Next begins a step and returns it, or reports false if no step can run now. isFull says of which classes the caller accepts no step, and
-// quicker classes come first. If the step ends at a tick that Options.StopAfter has returned, StopAfter must keep returning that tick until
-// the caller calls Finish.
-func (s *Schedule[T]) Next(isFull ByClass[bool]) (Step[T], bool) {
-	for {
-		queue, ok := s.findQueue(isFull)
-		if !ok {
-			return Step[T]{}, false
-		}
-		t := s.queues[queue][0]
-		s.queues[queue] = s.queues[queue][1:]
-		// The task can leave the queue. If it is busy because of a Claim, Unclaim queues it again.
-		if !t.awake || t.busy {
-			t.queued = false
-			continue
-		}
-		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t)}
-		// The task waits for another task, is parked until the driver lets it continue, moves to a slower queue, or begins its step.
-		// t.queued stays set in the first three cases.
-		if other := s.findBlocker(step); other != nil {
-			other.blocked = append(other.blocked, t)
-			continue
-		}
-		step.Class = max(queue, s.options.Classify(step))
-		switch {
-		case s.findPendingTable(step) != 0 || s.isWithheld(step):
-			s.parked = append(s.parked, t)
-		case step.Class != queue:
-			s.queues[step.Class] = append(s.queues[step.Class], t)
-		default:
-			t.busy, t.queued = true, false
-			return step, true
-		}
-	}
-}
-
 // findEnd returns the tick at which the task's next step ends, which is the earliest of these:
 //
 //   - A tick at which a query may read the view (Options.StopAfter).
@@ -460,7 +393,7 @@ func (s *Schedule[T]) requeueOrIdle(t *Task[T]) {
 }
 
 func (s *Schedule[T]) unblock(t *Task[T]) {
-	s.queues[Quick] = append(s.queues[Quick], t.blocked...)
+	s.ready = append(s.ready, t.blocked...)
 	t.blocked = t.blocked[:0]
 }
 

@@ -30,8 +30,17 @@ func newWorld() *world {
 	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, classes: map[string]Class{}, merging: map[string]bool{}}
 	w.Schedule = New(Options[string]{StopAfter: func(_ string, at Tick) Tick { return w.stopAfter(at) },
 		PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
-		Classify: func(s Step[string]) Class { return w.classes[s.Task.Value] }})
+		Classify: w.classify})
 	return w
+}
+
+// classify takes a task's first input as the origin of its steps.
+func (w *world) classify(s Step[string]) Queue {
+	queue := Queue{Class: w.classes[s.Task.Value]}
+	if len(s.Task.inputs) > 0 {
+		queue.Origin = s.Task.inputs[0].Relation
+	}
+	return queue
 }
 
 func (w *world) stopAfter(after Tick) Tick {
@@ -80,8 +89,8 @@ func (w *world) tick(changed []string, wanted ...*Task[string]) (woken []string)
 
 // start begins all steps that may begin.
 func (w *world) start(slow bool) (steps []Step[string]) {
-	isFull := ByClass[bool]{Slow: !slow}
-	for s, ok := w.Next(isFull); ok; s, ok = w.Next(isFull) {
+	hasRoom := func(q Queue) bool { return slow || q.Class != Slow }
+	for s, ok := w.Next(hasRoom); ok; s, ok = w.Next(hasRoom) {
 		w.running[s.Task.Value], steps = s, append(steps, s)
 	}
 	return steps

@@ -226,31 +226,44 @@ func TestReplayOfCompressedWideRowsWaitsForNoView(t *testing.T) {
 }
 
 // Slow steps begin a few at a time, so a step that queued behind them would begin last.
-func TestMediumStepPassesTheQueueOfSlowSteps(t *testing.T) {
-	var held heldViews
-	var begun atomic.Int64
-	s := nodetest.StartWith(t, node.Config{BeforeStep: func(ctx context.Context, id delta.RelationID) {
-		if _, isHeld := held.ids.Load(id); isHeld {
-			begun.Add(1)
-		}
-		held.wait(ctx, id)
-	}})
-	t.Cleanup(held.open)
-	c := latest(t, s)
-	nodetest.Exec(t, c, "CREATE TABLE big (n int) WITH (append_only)", "CREATE TABLE little (n int) WITH (append_only)",
-		"CREATE MATERIALIZED VIEW light AS SELECT count(*) FROM little")
-	heavyViews := 50 * workers.Cores()
-	for i := range heavyViews {
-		name := fmt.Sprint("heavy", i)
-		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" AS SELECT count(*) FROM big", "TABLE "+name)
-		rel, _ := s.Catalog.Current().Lookup("public", name)
-		held.hold(rel.ID)
-	}
-	nodetest.Exec(t, c, "INSERT INTO big SELECT generate_series(1, 40000)")
-	nodetest.Until(t, "a slow step to begin", func() bool { return begun.Load() > 0 })
-	nodetest.Exec(t, c, "INSERT INTO little SELECT generate_series(1, 1000)")
-	answers(t, c, "TABLE light", "1000")
-	if begun.Load() == int64(heavyViews) {
-		t.Error("the light view has waited until all heavy views had begun their steps")
+func TestStepPassesTheQueuesOfOtherPipelines(t *testing.T) {
+	for name, test := range map[string]struct{ heavyStreams, heavyRows, lightRows int }{
+		"quicker than many pipelines": {50 * workers.Cores(), 3000, 600},
+		"as slow as one pipeline":     {1, 3000, 3000},
+		"slower than one pipeline":    {1, 600, 3000},
+		"as quick as one pipeline":    {1, 600, 600},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var held heldViews
+			var begun atomic.Int64
+			s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 2000}, BeforeStep: func(ctx context.Context, id delta.RelationID) {
+				if _, isHeld := held.ids.Load(id); isHeld {
+					begun.Add(1)
+				}
+				held.wait(ctx, id)
+			}})
+			t.Cleanup(held.open)
+			c := latest(t, s)
+			nodetest.Exec(t, c, "CREATE TABLE little (n int) WITH (append_only)", "CREATE MATERIALIZED VIEW light AS SELECT count(*) FROM little")
+			var load string
+			for i := range test.heavyStreams {
+				nodetest.Exec(t, c, fmt.Sprintf("CREATE TABLE big%d (n int) WITH (append_only)", i))
+				load += fmt.Sprintf("INSERT INTO big%d SELECT generate_series(1, %d);", i, test.heavyRows)
+			}
+			heavyViews := 50 * workers.Cores()
+			for i := range heavyViews {
+				name := fmt.Sprint("heavy", i)
+				nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW %s AS SELECT count(*) FROM big%d", name, i%test.heavyStreams), "TABLE "+name)
+				rel, _ := s.Catalog.Current().Lookup("public", name)
+				held.hold(rel.ID)
+			}
+			nodetest.Exec(t, c, load)
+			nodetest.Until(t, "a heavy step to begin", func() bool { return begun.Load() > 0 })
+			nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO little SELECT generate_series(1, %d)", test.lightRows))
+			answers(t, c, "TABLE light", fmt.Sprint(test.lightRows))
+			if begun.Load() == int64(heavyViews) {
+				t.Error("the light view has waited until all heavy views had begun their steps")
+			}
+		})
 	}
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/view"
 )
 
 // This file decides when a step may begin. Each step is classified in advance, and waits only for steps of its own class:
 //
 //   - Quick steps run one after the other in one goroutine, because most take less time than waking another goroutine would.
-//   - Medium steps run in parallel, one on each core, or one at a time while memory is short.
-//   - Slow steps do the same, beside the medium ones. A pipeline with a moderate load therefore never queues behind a heavy one.
+//   - Medium steps run in parallel, and so do slow steps. The steps of one origin, which is the table or stream that has caused them, get
+//     one slot for each core, or a single slot while memory is short. The class has twice as many, so one origin never fills it.
 //
 // A step cannot be preempted. Once it has run for longer than its time slice, it therefore no longer counts against these limits, and the
 // next step begins beside it.
@@ -27,9 +28,26 @@ const (
 	slowRows   = 32 << 10
 )
 
-// classify implements schedule.Options.Classify.
-func (s *scheduler) classify(next schedule.Step[*task]) schedule.Class {
+// classify implements schedule.Options.Classify. It also updates the task's origin.
+func (s *scheduler) classify(next schedule.Step[*task]) schedule.Queue {
 	k := next.Task.Value
+	rows, most := 0, -1
+	for in := range s.mu.plan.InputsOf(next) {
+		count := s.o.Changes.CountRows(in.Relation, next.From, next.To)
+		rows += count
+		if count <= most || in.Relation == view.Arrivals {
+			continue
+		}
+		most, k.origin = count, in.Relation
+		if in.Producer != nil {
+			k.origin = in.Producer.Value.origin
+		}
+	}
+	return schedule.Queue{Class: s.chooseClass(k, int64(rows)), Origin: k.origin}
+}
+
+// chooseClass returns the class of the task's next step, which has the given number of input rows.
+func (s *scheduler) chooseClass(k *task, rows int64) schedule.Class {
 	// One long step proves little, because a garbage collection or a busy machine can delay any step.
 	if k.longSteps >= 2 || len(k.definitions) > 0 {
 		return schedule.Slow
@@ -37,10 +55,6 @@ func (s *scheduler) classify(next schedule.Step[*task]) schedule.Class {
 	// A view that has no state (Running) and has not stopped (Broken) must first be computed from all its input rows.
 	if needsFill := !k.Latest().Running && k.Latest().Broken == nil; needsFill {
 		return schedule.Slow
-	}
-	var rows int64
-	for in := range s.mu.plan.InputsOf(next) {
-		rows += int64(s.o.Changes.CountRows(in.Relation, next.From, next.To))
 	}
 	if rows >= min(slowRows, s.o.LargeTick) {
 		return schedule.Slow
@@ -64,19 +78,23 @@ func (k *task) noteDuration(took time.Duration) {
 	}
 }
 
-// findFullClasses reports, for each class, whether as many of its steps are running as it allows. The caller holds the mutex.
-func (s *scheduler) findFullClasses(now time.Time) (isFull schedule.ByClass[bool]) {
-	slice, slots := slowTimeSlice, workers.Cores()
-	if s.isMemoryShort() {
-		slice, slots = lowMemoryTimeSlice, 1
+// hasRoom reports whether a step from the given queue may begin. The caller holds the mutex.
+func (s *scheduler) hasRoom(queue schedule.Queue, now time.Time, isMemoryShort bool) bool {
+	timeSlice, slots := slowTimeSlice, workers.Cores()
+	if queue.Class == schedule.Quick {
+		timeSlice, slots = quickTimeSlice, 1
+	} else if isMemoryShort {
+		timeSlice, slots = lowMemoryTimeSlice, 1
 	}
-	timeSlices := schedule.ByClass[time.Duration]{quickTimeSlice, slice, slice}
-	free := schedule.ByClass[int]{1, slots, slots}
+	ofQueue, ofClass := 0, 0
 	for _, t := range s.mu.running {
-		if class := t.planned.Class; now.Sub(t.began) < timeSlices[class] {
-			free[class]--
-			isFull[class] = free[class] <= 0
+		if t.planned.Queue.Class != queue.Class || now.Sub(t.began) >= timeSlice {
+			continue
+		}
+		ofClass++
+		if t.planned.Queue == queue {
+			ofQueue++
 		}
 	}
-	return isFull
+	return ofQueue < slots && ofClass < 2*slots
 }

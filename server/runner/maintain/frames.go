@@ -272,7 +272,7 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	t.planned, t.end = ticks, end
 	t.visitDue, k.visitDue = k.visitDue, nil
 	t.Step = view.Step{Ticks: view.Ticks{From: ticks.From, To: ticks.To}, Frame: &end.Frame, From: k.from.At, To: end.At, Inputs: t.Inputs[:0],
-		Records: end.records - k.from.records, IsQuick: ticks.Class == schedule.Quick, HasWritten: k.wroteAt >= ticks.To}
+		Records: end.records - k.from.records, IsQuick: ticks.Queue.Class == schedule.Quick, HasWritten: k.wroteAt >= ticks.To}
 	if end.version == s.mu.candidateVersion { // The step takes over the reference to the snapshot that findStop has acquired.
 		t.Version, s.mu.candidateVersion = s.mu.candidateVersion, nil
 	}

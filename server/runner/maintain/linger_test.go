@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors/schedule"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -22,6 +23,7 @@ type loaded struct {
 func newLoaded() *loaded {
 	o := &options{}
 	o.LargeTick, o.Versions = 100, &views.Latest[*version.Version]{}
+	o.Changes = &changes.Buffer{}
 	s := newScheduler(o)
 	s.mu.newest = &frame{}
 	k := &task{longSteps: 2, isRecomputed: true}
@@ -46,7 +48,7 @@ func (l *loaded) catchUp(pause time.Duration) bool {
 	synctest.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if step, ok := l.mu.plan.Next(schedule.ByClass[bool]{}); ok {
+	if step, ok := l.mu.plan.Next(func(schedule.Queue) bool { return true }); ok {
 		l.mu.plan.Finish(step)
 		l.steps++
 	}

@@ -125,7 +125,7 @@ func (s *scheduler) isMemoryShort() bool {
 // QueueBytes, because a larger input is processed in pieces.
 func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	const copies = 4
-	if next.Class == schedule.Quick {
+	if next.Queue.Class == schedule.Quick {
 		return 0
 	}
 	var input int64

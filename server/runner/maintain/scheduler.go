@@ -80,12 +80,12 @@ func newScheduler(o *options) *scheduler {
 
 // beginNextStep begins a step, or returns nil if none may begin now. The caller holds the mutex.
 func (s *scheduler) beginNextStep() *step {
-	if _, waits := s.mu.plan.Waiting(); !waits || !s.mu.started {
+	if quick, other := s.mu.plan.Waiting(); !quick && !other || !s.mu.started {
 		return nil
 	}
-	now := time.Now()
+	now, isMemoryShort := time.Now(), s.isMemoryShort()
 	defer s.releaseCandidate()
-	ticks, ok := s.mu.plan.Next(s.findFullClasses(now))
+	ticks, ok := s.mu.plan.Next(func(queue schedule.Queue) bool { return s.hasRoom(queue, now, isMemoryShort) })
 	if !ok {
 		return nil
 	}
@@ -104,13 +104,13 @@ func (s *scheduler) dispatch() {
 			s.workers.Go(func() { s.work(t) })
 		}
 	}
-	quickest, waits := s.mu.plan.Waiting()
-	if !waits || !s.mu.started {
+	quick, other := s.mu.plan.Waiting()
+	if !quick && !other || !s.mu.started {
 		return
 	}
 	// The waiting steps may begin once the running steps have used up their time slices. No event marks that moment, so a timer checks again.
 	wait := slowTimeSlice / 2
-	if quickest == schedule.Quick {
+	if quick {
 		wait = quickTimeSlice
 	}
 	if due := time.Now().Add(wait); s.mu.due.IsZero() || due.Before(s.mu.due) {

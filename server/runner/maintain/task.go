@@ -60,6 +60,8 @@ type task struct {
 	// wasSlow is set if the last step took too long to count as quick. longSteps counts the latest steps in a row that outlasted slowTimeSlice.
 	wasSlow   bool
 	longSteps int
+	// origin is the table or stream from which the largest input of the latest step comes, directly or through other views.
+	origin delta.RelationID
 	// lastStepTimes has the durations of the last two steps that wrote rows and ended at a shared cut, where all members of a cluster end a
 	// tick. The later step comes last.
 	lastStepTimes [2]time.Duration
