@@ -71,6 +71,7 @@ conformance-kafka: ## the SQL, feed, view, backup and replay suites with Apache 
 	@$(OVER_KAFKA) -skip '//^(memory|segments|postgres)$$' ./sql/logictest
 	@$(OVER_KAFKA) ./sql/session ./connectors/websocket ./connectors/bus
 	@$(OVER_KAFKA) -run 'View|Window|Watermark|Tier|Produced|Constraint|Backup|Restore|Timelines|Replay|Kill' ./server/node/tests/...
+	@$(OVER_KAFKA) -run 'OthersAreServed' ./server/runner
 
 FUZZTIME ?= 5s
 FUZZDIR  ?= .

@@ -10,7 +10,6 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/runner"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -20,15 +19,14 @@ import (
 // relation with unfinished background work, and when a producer writes faster than its records are applied.
 
 // recoveryPatience returns how long a start waits for the views before it serves clients, or 0 if it waits until they have recovered. Only
-// an ordinary start of a single node serves clients before its views have recovered. Other nodes rely on the views of a node that is ready,
-// and a rebuild, a repair or a restore is incomplete without them.
+// an ordinary start serves clients early, because a rebuild, a repair or a restore is incomplete without the views.
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
-	if !n.traits.Solitary || n.sandbox || n.config.WithoutViews {
+	if !n.traits.ServesEarly || n.sandbox || n.config.WithoutViews {
 		return 0
 	}
-	if restored || n.dir.Has(datadir.RebuildSignal) || n.rebuildsFromTables() {
+	if restored || n.acceptsLoss() || n.dir.Meta.Rebuilding || n.rebuildsFromTables() {
 		return 0
 	}
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)

@@ -143,9 +143,6 @@ func TestMergedTicksEqualSingleTicks(t *testing.T) {
 
 // One view is more than its memory behind, and cannot move.
 func TestOthersAreServedWhileAViewRecovers(t *testing.T) {
-	if nodetest.OverKafka() {
-		t.Skip("only a single node serves early")
-	}
 	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory, RecoveryPatience: time.Millisecond}
 	gateFile := filepath.Join(t.TempDir(), "gate")
 	held, open := gateAt(t, gateFile, 0)
@@ -374,9 +371,6 @@ func (fs slowFile) Open(path string, options ...vfs.OpenOption) (vfs.File, error
 }
 
 func TestOthersAreServedWhileAViewLoadsItsState(t *testing.T) {
-	if nodetest.OverKafka() {
-		t.Skip("only a single node serves early")
-	}
 	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), RecoveryPatience: time.Millisecond}
 	s := nodetest.StartWith(t, config)
 	c := s.Connect(t)

@@ -194,7 +194,7 @@ func TestEvictionOfALargeViewHoldsUpNoSmallView(t *testing.T) {
 // The records shrink to a two-hundredth in the log, so one read of the log has more rows than fit in memory.
 func TestReplayOfCompressedWideRowsWaitsForNoView(t *testing.T) {
 	if nodetest.OverKafka() {
-		t.Skip("only a single node serves early")
+		t.Skip("the test produces to the built-in listener, and restarts a copy of its disk")
 	}
 	const records, width = 2000, 200_000
 	disk := pebblevfs.NewCrashableMem()

@@ -96,7 +96,7 @@ type overKafka struct {
 func newOverKafka(o Options, traits mode.Traits) *overKafka {
 	k := &overKafka{Options: o, traits: traits, admits: func() bool { return true }, acceptsExpiry: o.AcceptsLoss, acceptsLacks: func() bool { return false }}
 	k.lacks.noted = make(chan struct{}, 1)
-	k.incompleteLogHint = "Start on the earlier data directory, or on one from `miracledb restore --to-latest`. " +
+	k.incompleteLogHint = "Start on the earlier data directory, or restore a backup that is newer than the removed records, with --to-latest. " +
 		"To continue with what is left, start once with --brokers-accept-loss."
 	return k
 }

@@ -75,7 +75,8 @@ func NewShard(o Options, s ShardOptions, peers *peerset.Set) mode.Mode {
 	traits := mode.Traits{ExternalLog: true, FailsOver: true, SharedTicks: true, FenceDelay: time.Second}
 	k := &kafkaShard{overKafka: newOverKafka(o, traits), ShardOptions: s, splits: keptSplits{of: map[int32]*keptSplit{}}}
 	k.set = shardset.New(shardset.Options{Env: o.Env, Shard: o.Shard, Streams: s.Streams}, peers, func() []log.ShardMember { return k.member.Shards() }, sameShard)
-	k.incompleteLogHint = "For an existing shard, start on an empty directory while a replica runs, or on one from `miracledb restore --to-latest`. " +
+	k.incompleteLogHint = "For an existing shard, start on an empty directory while a replica runs, or restore a backup that is newer than the removed records, " +
+		"with --to-latest. " +
 		"A new set takes the stores of a running set if its number of shards is a multiple of that set's. " +
 		"Any other set does without the records of expired rows only: first let their exports catch up, and copy the materialized views over them into tables and drop them. " +
 		"Starting once with --brokers-accept-loss goes on without the records, and the answers of all nodes may then lack them."
