@@ -18,10 +18,8 @@ import (
 // Its large batches are then written in the background, one at a time. At other times the log absorbs the burst, and the applier processes it
 // in fewer, larger ticks.
 const (
-	// maxUnappliedRecords is how many unapplied records a relation may have without its producers waiting. A wide record counts
-	// once for every bytesPerRecord of its size.
-	maxUnappliedRecords = 4096
-	bytesPerRecord      = 1024
+	// maxUnappliedCost is how much a relation's unapplied records may cost without its producers waiting: see apply.Applier.RecordCost.
+	maxUnappliedCost = 4 << 20
 	// maxFairnessWait bounds how long one append waits for the applier, because the applier itself may be blocked, by a full disk or during
 	// the server's start.
 	maxFairnessWait = 200 * time.Millisecond
@@ -35,8 +33,8 @@ type fairness struct {
 	wasRead atomic.Bool
 	// findJobs is maintain.Views.FindAwaited.
 	findJobs func([]*catalog.Record, []delta.RelationID) []*workers.Job
-	// widthOf is apply.Applier.Width.
-	widthOf func(log.TopicID) int64
+	// costOf is apply.Applier.RecordCost.
+	costOf func(log.TopicID) int64
 
 	mu struct {
 		sync.Mutex
@@ -44,16 +42,16 @@ type fairness struct {
 		// newest is the relation that was written last, at the time newestAt. othersAt is the time of the last write to any other relation.
 		newest             delta.RelationID
 		newestAt, othersAt time.Time
-		// unapplied are the producers' appends that the applier has yet to apply, oldest first. records counts their records for each
+		// unapplied are the producers' appends that the applier has yet to apply, oldest first. cost sums their costs for each
 		// relation.
 		unapplied []producedAppend
-		records   map[delta.RelationID]int64
+		cost      map[delta.RelationID]int64
 	}
 }
 
 type producedAppend struct {
 	relation delta.RelationID
-	records  int64
+	cost     int64
 	ticket   *log.Ticket
 }
 
@@ -67,8 +65,7 @@ func (r *Runner) NoteReader() {
 	r.Hurry()
 }
 
-// isAhead reports whether a relation has more than maxUnappliedRecords records that the applier has yet to apply. applied is the applier's
-// Position.
+// isAhead reports whether a relation's unapplied records cost more than maxUnappliedCost. applied is the applier's Position.
 func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	s := &f.mu
 	s.Lock()
@@ -76,12 +73,12 @@ func (f *fairness) isAhead(id delta.RelationID, applied log.Position) bool {
 	for len(s.unapplied) > 0 && s.unapplied[0].ticket.IsSettledAt(applied) {
 		done := s.unapplied[0]
 		s.unapplied = s.unapplied[1:]
-		s.records[done.relation] -= done.records
-		if s.records[done.relation] == 0 {
-			delete(s.records, done.relation)
+		s.cost[done.relation] -= done.cost
+		if s.cost[done.relation] == 0 {
+			delete(s.cost, done.relation)
 		}
 	}
-	return s.records[id] > maxUnappliedRecords
+	return s.cost[id] > maxUnappliedCost
 }
 
 // noteWrites records the current time as the last write of each table and stream that the entries write. The applier calls it with the appends
@@ -132,11 +129,11 @@ func (f *fairness) isContended() bool {
 func (f *fairness) noteProduced(a producedAppend) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.mu.records == nil {
-		f.mu.records = map[delta.RelationID]int64{}
+	if f.mu.cost == nil {
+		f.mu.cost = map[delta.RelationID]int64{}
 	}
 	f.mu.unapplied = append(f.mu.unapplied, a)
-	f.mu.records[a.relation] += a.records
+	f.mu.cost[a.relation] += a.cost
 }
 
 // AdmitFairly passes a producer's append for the table or stream id to submit. If the relation's unapplied records could delay other clients,
@@ -146,20 +143,20 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	if !f.mayDelayOthers(id) {
 		return submit(a)
 	}
-	records := countRecords(a) * max(1, f.widthOf(a.Batches[0].Partition.Topic)/bytesPerRecord)
+	cost := countRecords(a) * f.costOf(a.Batches[0].Partition.Topic)
 	deadline := time.Now().Add(maxFairnessWait)
 	r.awaitTurn(ctx, id, deadline)
-	if records > maxUnappliedRecords {
+	if cost > maxUnappliedCost {
 		r.awaitJobs(ctx, id, deadline)
 	}
 	t, err := submit(a)
 	if err == nil {
-		f.noteProduced(producedAppend{id, records, t})
+		f.noteProduced(producedAppend{id, cost, t})
 	}
 	return t, err
 }
 
-// awaitTurn waits while a relation has more than maxUnappliedRecords unapplied records, until the deadline at the latest.
+// awaitTurn waits while a relation's unapplied records cost more than maxUnappliedCost, until the deadline at the latest.
 func (r *Runner) awaitTurn(ctx context.Context, id delta.RelationID, deadline time.Time) {
 	for {
 		r.mu.Lock()

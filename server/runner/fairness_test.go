@@ -13,11 +13,11 @@ import (
 )
 
 func TestFastProducerWaitsForTheApplier(t *testing.T) {
-	t.Run("narrow", func(t *testing.T) { testFastProducer(t, maxUnappliedRecords+1, 10) })
+	t.Run("narrow", func(t *testing.T) { testFastProducer(t, 4097, 1024) })
 	t.Run("wide", func(t *testing.T) { testFastProducer(t, 30, 200_000) })
 }
 
-func testFastProducer(t *testing.T, records int, width int64) {
+func testFastProducer(t *testing.T, records int, cost int64) {
 	var b record.Builder
 	for range records {
 		b.Add(0, nil, nil)
@@ -33,7 +33,7 @@ func testFastProducer(t *testing.T, records int, width int64) {
 		r.fairness.findJobs = func(_ []*catalog.Record, ids []delta.RelationID) []*workers.Job {
 			return jobs.Find(func(id delta.RelationID) bool { return id == ids[0] })
 		}
-		r.fairness.widthOf = func(log.TopicID) int64 { return width }
+		r.fairness.costOf = func(log.TopicID) int64 { return cost }
 		var end log.Position
 		produce := func(when string, id delta.RelationID, want time.Duration) {
 			began := time.Now()

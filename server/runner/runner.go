@@ -82,7 +82,7 @@ func Open(o Options) (_ *Runner, err error) {
 		return nil, err
 	}
 	r := &Runner{Views: maintained, o: o, applier: apply.New(&o, start, maintained.ReplayTickEnds()), hurry: make(chan struct{}, 1), stop: stop}
-	r.fairness.findJobs, r.fairness.widthOf = maintained.FindAwaited, r.applier.Width
+	r.fairness.findJobs, r.fairness.costOf = maintained.FindAwaited, r.applier.RecordCost
 	r.mu.applied, r.mu.changed = start, make(chan struct{})
 	return r, nil
 }

@@ -26,6 +26,8 @@ const (
 	// rememberedRows is the weight, in rows, with which a topic's width enters its next estimate. A few narrow rows therefore do not make the
 	// applier forget that the others are wide.
 	rememberedRows = 1000
+	// narrowRowCost is how many bytes of wide rows take about as long to apply as one narrow row of a table.
+	narrowRowCost = 1024
 )
 
 // widths has, for each topic, the mean size in bytes of its recent decoded rows. Background jobs update it too.
@@ -47,8 +49,15 @@ func (w *widths) note(topic log.TopicID, rows, bytes int64) {
 	w.byTopic.Store(topic, width)
 }
 
-// Width estimates the size in bytes of a decoded record of a topic. Any goroutine may call it.
-func (a *Applier) Width(topic log.TopicID) int64 { return a.widths.of(topic) }
+// RecordCost estimates the work of applying one record of a topic, in bytes. A wide record costs its decoded size, and a narrow one a fixed
+// amount. Any goroutine may call it.
+func (a *Applier) RecordCost(topic log.TopicID) int64 {
+	least := int64(narrowRowCost)
+	if rel, ok := a.o.Catalog.Current().ByTopic(topic); ok && rel.AsTable().Kind == catalog.Stream {
+		least /= heapCost
+	}
+	return max(least, a.widths.of(topic))
+}
 
 // estimateBytes estimates the size of an append's decoded rows.
 func (a *Applier) estimateBytes(e *log.Entry) int64 {
