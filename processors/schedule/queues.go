@@ -72,6 +72,17 @@ func (s *Schedule[T]) pop(hasRoom func(Queue) bool) (*Task[T], Queue) {
 // Waiting reports whether a task waits in the queue of quick steps, and whether one waits in another queue.
 func (s *Schedule[T]) Waiting() (quick, other bool) { return len(s.ready) > 0, len(s.queues) > 0 }
 
+// chooseQueue returns the queue of a step that has left step.Queue. A step only moves to a slower class, so it waits in each at most once.
+func (s *Schedule[T]) chooseQueue(step Step[T]) Queue {
+	if step.Queue.Class == Slow {
+		return step.Queue
+	}
+	if needed := s.options.Classify(step); needed.Class > step.Queue.Class {
+		return needed
+	}
+	return step.Queue
+}
+
 // Next begins a step and returns it, or reports false if no step can run now. hasRoom says from which queues the caller accepts a step. If the
 // step ends at a tick that Options.StopAfter has returned, StopAfter must keep returning that tick until the caller calls Finish.
 func (s *Schedule[T]) Next(hasRoom func(Queue) bool) (Step[T], bool) {
@@ -86,17 +97,18 @@ func (s *Schedule[T]) Next(hasRoom func(Queue) bool) (Step[T], bool) {
 			continue
 		}
 		step := Step[T]{Task: t, From: t.at, To: s.findEnd(t), Queue: queue}
-		// The task waits for another task, is parked until the driver lets it continue, moves to a slower queue, or begins its step.
-		// t.queued stays set in the first three cases.
+		// t.queued stays set until the step begins, also while the task waits for another task or is parked.
 		if other := s.findBlocker(step); other != nil {
 			other.blocked = append(other.blocked, t)
 			continue
 		}
-		if needed := s.options.Classify(step); needed.Class > queue.Class {
-			step.Queue = needed
+		if s.findPendingTable(step) != 0 {
+			s.parked = append(s.parked, t)
+			continue
 		}
+		step.Queue = s.chooseQueue(step)
 		switch {
-		case s.findPendingTable(step) != 0 || s.isWithheld(step):
+		case s.isWithheld(step):
 			s.parked = append(s.parked, t)
 		case step.Queue != queue:
 			s.push(step.Queue, t)

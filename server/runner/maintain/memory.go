@@ -122,7 +122,7 @@ func (s *scheduler) isMemoryShort() bool {
 
 // estimateBuffers estimates the memory that a step uses outside the memory pool, as four times the size of its input. One copy is
 // the input itself, and three are the output: as Arrow columns, as encoded rows and in the write batch. The input counts only up to
-// QueueBytes, because a larger input is processed in pieces.
+// QueueBytes, because a larger input is processed in pieces. A quick step has so few rows that it counts as 0.
 func (s *scheduler) estimateBuffers(next schedule.Step[*task]) limit.Bytes {
 	const copies = 4
 	if next.Queue.Class == schedule.Quick {
