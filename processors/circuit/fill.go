@@ -186,8 +186,8 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 		return nil
 	}
 	defer sorted.close()
-	if len(in) > 1 {
-		// This is a correlated subquery. Each outer row may read the subquery's rows from disk, so the rows are fed a few at a time.
+	// Each row of an aggregate, and each outer row of a correlated subquery, may read a group from disk. They are fed a few at a time.
+	if _, loads := f.nodes[w].operator.(processors.Loader); loads || len(in) > 1 {
 		return sorted.each(anySign, f.sizes.Piece, func(chunk processors.Batch) error {
 			in[input] = chunk
 			return f.stepInSlices(ctx, w, in)

@@ -17,7 +17,8 @@ import (
 // complete, and then takes their net change in chunks. Each pair that it forms existed before the step, or exists after it.
 //
 // A window function or a correlated subquery accumulates its input too, and takes it sorted by group. A chunk in any other order would touch
-// rows all over the groups, and change the results around each of those rows.
+// rows all over the groups, and change the results around each of those rows. So does a top-n or an aggregate whose groups of rows are on
+// disk, because each chunk would read them all.
 
 // Change says what the rows on a wire may do in a step. Each kind includes the kinds before it.
 type Change uint8
@@ -260,7 +261,8 @@ func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t drai
 	chunked := n.operator.(op.Chunked)
 	chunked.BeginChunks()
 	defer chunked.EndChunks()
-	if a.sorting.ByGroup {
+	computesGroups := a.sorting.ByGroup && !a.sorting.OnlyOnDisk
+	if computesGroups {
 		a.maxUnits = 1
 	} else if n.usesDisk {
 		a.maxUnits = op.FirstSlice
@@ -273,7 +275,7 @@ func (s *stepper) drainSorted(ctx context.Context, i int, a *accumulator, t drai
 			return err
 		}
 		read, output := n.diskBytesRead-before, pushed+out.Footprint()
-		if a.sorting.ByGroup {
+		if computesGroups {
 			a.maxUnits = op.NextSlice(a.lastUnits, max(read, output), int(s.sizes.Piece))
 		} else {
 			a.maxUnits = n.nextSliceRows(a.lastUnits, read, output, int(s.sizes.Piece))

@@ -27,7 +27,7 @@ type Sizes struct {
 func (c *Circuit) SetSizes(s Sizes) {
 	c.sizes, c.outputPiece = s, s.Piece
 	for i := range c.nodes {
-		if _, regroups := op.SortingOf(c.nodes[i].operator, 0); regroups && s.KeepsOrder {
+		if sorting, ok := op.SortingOf(c.nodes[i].operator, 0); ok && !sorting.OnlyOnDisk && s.KeepsOrder {
 			c.sizes.Piece = regroupFactor * s.Piece
 		}
 	}
@@ -37,10 +37,16 @@ func (c *Circuit) SetSizes(s Sizes) {
 // order of its rows sorts nothing, because a watermark might pass the rows that wait.
 func (c *Circuit) sortsInput(n *node) bool {
 	sorting, ok := op.SortingOf(n.operator, 0)
-	if sorting.OnlyOnDisk && !n.usesDisk && !c.filling { // A fill cannot know yet whether its state will fit.
+	if !ok || c.sizes.KeepsOrder {
 		return false
 	}
-	return ok && !c.sizes.KeepsOrder
+	if !sorting.OnlyOnDisk {
+		return true
+	}
+	// A fill cannot know yet whether the state will fit. It sorts from the start, except for a Loader, which can change over at any row. A
+	// recursive query orders its changes itself.
+	_, loads := n.operator.(processors.Loader)
+	return n.loop == 0 && (n.usesDisk || c.filling && !loads)
 }
 
 // partitionLarge divides the state of large operators by key, so that they can step in parallel. It skips an operator if the memory pool

@@ -308,7 +308,7 @@ type Chunked interface {
 	EndChunks()
 }
 
-// SortingOf returns the Sorting of an input, if the operator's results depend on the neighbours of a row.
+// SortingOf returns the Sorting of an input, if the order of its rows matters to the operator's cost.
 func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 	switch o := o.(type) {
 	case *Running:
@@ -319,11 +319,37 @@ func SortingOf(o processors.Operator, input int) (_ Sorting, ok bool) {
 		together := (byGroup && !hasOuterRows) || o.spec.Near != nil
 		return Sorting{input: o.spec.Inputs[input], ByGroup: byGroup, Together: together, Causal: byGroup,
 			Defers: byGroup && !o.spec.NeedsOneBatch}, true
-	case *TopK: // Without groups, it has all rows of its input in one ordered set.
-		return Sorting{input: o.input, OnlyOnDisk: true}, len(o.spec.Keys) == 0 && !o.spec.AppendOnly
+	case *TopK: // Unless its input only adds rows, it keeps all of them.
+		return Sorting{input: o.input, OnlyOnDisk: true}, !o.spec.AppendOnly
+	case *Aggregate:
+		return o.sorting()
+	case *Folding:
+		return o.sorting()
 	}
 	return Sorting{}, false
 }
+
+// sorting implements SortingOf. Only an aggregate that keeps the values of its groups has one. Its groups are read from disk whole, so
+// chunks that each touch all groups would read and write the whole state again. Sorting loses the order of arrival, which
+// Call.InOrder needs.
+func (a *Aggregate) sorting() (_ Sorting, ok bool) {
+	keepsValues := func(acc accumulator) bool {
+		if e, isExtreme := acc.(*extreme); isExtreme {
+			return !e.appendOnly
+		}
+		_, isMultiset := acc.(multisetAccumulator)
+		return isMultiset
+	}
+	needsOrder := func(c Call) bool { return c.InOrder }
+	sorting := Sorting{input: SortedInput{Schema: a.input, Keys: a.spec.Keys}, ByGroup: true, OnlyOnDisk: true}
+	return sorting, len(a.spec.Keys) > 0 && slices.ContainsFunc(a.accs, keepsValues) && !slices.ContainsFunc(a.spec.Calls, needsOrder)
+}
+
+// BeginChunks implements Chunked. No step leaves work to the next.
+func (a *Aggregate) BeginChunks() {}
+
+// EndChunks implements Chunked.
+func (a *Aggregate) EndChunks() {}
 
 // SortKeyEncoder returns a function that encodes the sort keys of rows [from, to), whose bytes are in the order of the Sorting. With ByGroup, the
 // rows of a group have one sort key.

@@ -137,13 +137,14 @@ func (t *timers) eachInOrder(groups []uint32, fn func(g uint32, key []byte)) {
 	}
 }
 
-// loadedKeys is how many timers are read before their groups, whose size is not known until then.
+// loadedKeys is the most timers that are read before their groups.
 const loadedKeys = 256
 
 // load moves evicted groups into memory in the order of their timers, from the key from on. It stops at the time to, or after about size
 // bytes, and returns the key of the next timer.
 func (t *timers) load(from []byte, to int64, size int) []byte {
-	for c := t.store; size > 0 && timeOf(from) < to; {
+	c, most := t.store, FirstSlice
+	for size > 0 && timeOf(from) < to {
 		var groups []uint32
 		var keys [][]byte
 		from = t.cold.TakeRange(from, AppendTime(nil, to), func(key, record []byte) bool {
@@ -153,10 +154,14 @@ func (t *timers) load(from []byte, to int64, size int) []byte {
 			} else {
 				keys = append(keys, slices.Clone(key[timeBytes:]))
 			}
-			return size > 0 && len(keys) < loadedKeys
+			return size > 0 && len(keys) < most
 		})
 		c.noteTaken(groups, t)
-		size -= c.take(keys, t)
+		// The size of a group is known only once it is read, so the number of keys follows the size of the last groups.
+		if read := c.take(keys, t); len(keys) > 0 {
+			size -= read
+			most = min(NextSlice(len(keys), read, size), loadedKeys)
+		}
 		if from == nil {
 			from = AppendTime(nil, Never)
 		}

@@ -44,6 +44,17 @@ func TestFoldByRevisionTakesALargeTransactionInPieces(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT state_bytes FROM miracledb_views WHERE state_bytes > 1e6", "")
 }
 
+// Other aggregates on disk take a large change sorted by group, which does not keep the order within a group.
+func TestFoldByRevisionKeepsItsOrderOnDisk(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartWith(t, node.Config{Spill: node.Spill{State: true, Circuit: circuit.Sizes{Piece: 16 << 10}}}).Connect(t)
+	const query = "SELECT k, chain(n ORDER BY _revision), string_agg(n::text, ',' ORDER BY n) FROM ledger GROUP BY k"
+	const load = "INSERT INTO ledger SELECT i % 7, -i FROM generate_series(1, 3000) i"
+	nodetest.Exec(t, c, chainAggregate, "CREATE TABLE ledger (k int, n int) WITH (append_only, key = 'k')",
+		"CREATE MATERIALIZED VIEW stepped AS "+query, load, load, "CREATE MATERIALIZED VIEW filled AS "+query)
+	nodetest.Expect(t, c, "SELECT verify_view('stepped'), verify_view('filled')", "t|t")
+}
+
 func TestErasureReadsNoEventsOfOtherKeys(t *testing.T) {
 	t.Parallel()
 	s, c := start(t)
