@@ -128,7 +128,7 @@ type Config struct {
 	WithoutViews bool
 	// MaxViewLag is how far the views may be behind before producers are slowed. By default there is no limit.
 	MaxViewLag time.Duration
-	// RecoveryPatience is how long a single node waits for its views before it serves the tables and the log, three seconds by default.
+	// RecoveryPatience is how long a starting node waits for its views before it serves the tables and the log, three seconds by default.
 	RecoveryPatience time.Duration
 	// MaxTransaction limits the changes of one transaction where they cannot spill to disk. The default is an eighth of Memory.
 	MaxTransaction limit.Bytes

@@ -173,7 +173,7 @@ func (n *Node) healthOfDisk(h *httpapi.Health) {
 }
 
 func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.Viewer) {
-	if !h.Ready {
+	if log.Recovering(n.term().Ready) != nil {
 		return
 	}
 	if n.Runner.Recovering() {

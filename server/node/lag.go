@@ -23,7 +23,7 @@ import (
 func (n *Node) recoveryPatience() time.Duration {
 	forks := n.Log.History().Forks
 	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
-	if !n.traits.ServesEarly || n.sandbox || n.config.WithoutViews {
+	if n.sandbox || n.config.WithoutViews {
 		return 0
 	}
 	if restored || n.acceptsLoss() || n.dir.Meta.Rebuilding || n.rebuildsFromTables() {

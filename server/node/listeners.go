@@ -117,6 +117,9 @@ func (n *Node) checkReady(leader bool) error {
 		if err := n.parts.Replica.Unready(); err != nil {
 			return err
 		}
+		if n.Runner.IsLoading() {
+			return errs.New(errs.Unavailable, "this follower's views are loading their state")
+		}
 		return n.parts.Unfit()
 	case n.parts.Outage() != nil:
 		return errs.New(errs.Unavailable, "the Kafka cluster is not available")

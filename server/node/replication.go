@@ -80,10 +80,11 @@ func (n *Node) catchUp(ctx context.Context) error {
 	return n.term().Sequencer.CatchUp(ctx)
 }
 
-// watchAge runs the Replica until ctx ends. A follower is ready once it has caught up.
+// watchAge runs the Replica until ctx ends. A follower is ready once it has caught up and its views have loaded their state. It answers
+// clients before that, but a rolling restart must not go on to the next member, or none would have those views.
 func (n *Node) watchAge(ctx context.Context) error {
 	return n.parts.Replica.Watch(ctx, func() {
-		if t := n.term(); !t.Leads && log.Recovering(t.Ready) == nil {
+		if t := n.term(); !t.Leads && log.Recovering(t.Ready) == nil && !n.Runner.IsLoading() {
 			n.announceReady()
 		}
 	})

@@ -95,6 +95,9 @@ func inSandbox(ctx context.Context, data string, now time.Time, fn func(context.
 		if err := n.Database().Start(ctx); err != nil {
 			return err
 		}
+		if err := n.Runner.AwaitStart(ctx); err != nil {
+			return err
+		}
 		return fn(ctx, n)
 	})
 }

@@ -195,7 +195,6 @@ func (n *Node) sessionOptions(t *term, tables *temporary.Tables) session.Options
 	if n.tls.pg != nil {
 		o.Settings["ssl"] = "on"
 	}
-	o.RecoveryPatience = n.recoveryPatience()
 	if n.sandbox {
 		o.Engine = nil
 	}
@@ -290,17 +289,26 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	if err := n.Runner.WaitApplied(ctx, n.Log.End()); err != nil {
 		return err
 	}
+	steps := []func(context.Context) error{n.awaitFirstViews}
 	if t.Leads {
 		defer n.beginWait(ctx)()
-		steps := []func(context.Context) error{t.Database.Start, t.Sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures, n.purger.AwaitRestored, n.prepareFeeds,
-			n.reportLeftOutErasures}
-		for _, step := range steps {
-			if err := step(ctx); err != nil {
-				return err
-			}
+		steps = []func(context.Context) error{t.Database.Start, n.awaitFirstViews, t.Sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures,
+			n.purger.AwaitRestored, n.prepareFeeds, n.reportLeftOutErasures}
+	}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return err
 		}
 	}
 	return n.mode.BeginTerm(ctx, &t.Term)
+}
+
+// awaitFirstViews gives the views time to recover before the node serves its first client. A later term waits for no view.
+func (n *Node) awaitFirstViews(ctx context.Context) error {
+	if log.Recovering(n.recovered) == nil {
+		return nil
+	}
+	return n.Runner.AwaitStart(ctx)
 }
 
 // leadViews lets the runner append the shared cuts: the Positions at which all members end a tick, and at which publications read views.

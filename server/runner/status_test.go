@@ -1,10 +1,15 @@
 package runner_test
 
 import (
+	"context"
 	"regexp"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
@@ -78,4 +83,23 @@ func TestStatusOfViews(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT name, lag > '100 ms' FROM miracledb_views ORDER BY 1", "m|f\nslow|t")
 	open()
 	nodetest.Eventually(t, c, "SELECT max(lag) FROM miracledb_views", "00:00:00")
+}
+
+func TestViewLagsInItsFirstStepAfterAStart(t *testing.T) {
+	config := node.Config{Data: t.TempDir(), RecoveryPatience: time.Millisecond}
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (n int)", "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t", "TABLE v")
+	id := findRelation(t, s, "v")
+	s.Stop(t)
+	var held heldViews
+	held.hold(id)
+	defer held.open()
+	var isLoaded atomic.Bool
+	config.BeforeStep = func(ctx context.Context, id delta.RelationID) {
+		if isLoaded.Swap(true) {
+			held.wait(ctx, id)
+		}
+	}
+	c := nodetest.StartWith(t, config).Connect(t)
+	nodetest.Eventually(t, c, "SELECT name FROM miracledb_views WHERE lag > '500 ms'", "v")
 }

@@ -80,6 +80,7 @@ var sizes = map[string]func(*node.Config){
 	"changes-on-disk":      func(c *node.Config) { c.Spill.Changes = 1 },
 	"small-backlog":        func(c *node.Config) { c.Spill.Backlog = 64 * limit.KiB },
 	"slow-views":           func(c *node.Config) { c.BeforeStep = delayStep },
+	"early-start":          func(c *node.Config) { c.RecoveryPatience = time.Nanosecond },
 	"small-tail":           func(c *node.Config) { c.Log.TailBytes = 64 * limit.KiB },
 	"tiny-history":         func(c *node.Config) { c.History, c.Spill.Undo = time.Second, 1 },
 	"short-history":        func(c *node.Config) { c.History, c.Spill.Undo = time.Minute, 10 },

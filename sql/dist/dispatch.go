@@ -168,24 +168,28 @@ func (cut *Cut) HoldAll() { cut.ask(cut.c.sets(nil)) }
 type set struct {
 	shards   []log.Shard
 	replicas map[log.Shard][]member
+	// caughtUp has the replicas that have caught up. The others may hold a version long before they have its views.
+	caughtUp map[member]bool
 	// complete says that each shard of that count has a replica that has caught up.
 	complete bool
 	// own is this node's shard, unless this node takes no part.
 	own log.Shard
 }
 
-// others returns the other nodes by shard, and the shards that have a replica which has caught up. With whole it leaves out damaged nodes,
-// which have lost rows.
-func (c *Cluster) others(members []log.ShardMember, whole bool) (replicas map[log.Shard][]member, serving map[log.Shard]bool) {
+func (s set) hasCaughtUp(m member) bool { return s.caughtUp[m] }
+
+// others returns the other nodes by shard, and those of them that have caught up. With whole it leaves out damaged nodes, which have lost
+// rows.
+func (c *Cluster) others(members []log.ShardMember, whole bool) (replicas map[log.Shard][]member, caughtUp map[member]bool) {
 	now, damaged := time.Now(), map[member]bool{}
-	replicas, serving = map[log.Shard][]member{}, map[log.Shard]bool{}
+	replicas, caughtUp = map[log.Shard][]member{}, map[member]bool{}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range members {
 		if !m.Self && !m.Shard.IsZero() {
 			other := member{m.Addresses.Cluster, m.Shard}
 			c.mu.listed[other], damaged[other] = now, whole && m.Damaged
-			serving[m.Shard] = serving[m.Shard] || m.Serving && !damaged[other]
+			caughtUp[other] = caughtUp[other] || m.Serving && !damaged[other]
 		}
 	}
 	for m, last := range c.mu.listed {
@@ -196,7 +200,7 @@ func (c *Cluster) others(members []log.ShardMember, whole bool) (replicas map[lo
 			replicas[m.shard] = append(replicas[m.shard], m)
 		}
 	}
-	return replicas, serving
+	return replicas, caughtUp
 }
 
 // sets returns the ways to read some partitions, the best first: complete sets before others, and larger before smaller. Nodes that have
@@ -217,11 +221,10 @@ func (c *Cluster) sets(partitions []int32) []set {
 // setsAmong returns a set for each count of shards among the members, in the order of sets. With whole it leaves out damaged nodes.
 func (c *Cluster) setsAmong(members []log.ShardMember, partitions []int32, whole bool) (sets []set) {
 	own, working := c.o.Shard, c.o.Shard
-	replicas, serving := c.others(members, whole)
+	replicas, caughtUp := c.others(members, whole)
 	if whole && slices.ContainsFunc(members, func(m log.ShardMember) bool { return m.Self && m.Damaged }) {
 		working = log.Shard{}
 	}
-	serving[working] = true
 	counts := []int32{own.Count}
 	for shard := range replicas {
 		counts = append(counts, shard.Count)
@@ -229,10 +232,10 @@ func (c *Cluster) setsAmong(members []log.ShardMember, partitions []int32, whole
 	slices.Sort(counts)
 	var incomplete []set
 	for _, count := range slices.Backward(slices.Compact(counts)) {
-		s := set{replicas: replicas, complete: true, own: working}
+		s := set{replicas: replicas, caughtUp: caughtUp, complete: true, own: working}
 		for i := range count {
 			shard := log.ShardOf(i, count)
-			s.complete = s.complete && serving[shard]
+			s.complete = s.complete && (shard == working || slices.ContainsFunc(replicas[shard], s.hasCaughtUp))
 			if partitions == nil || slices.ContainsFunc(partitions, shard.Holds) {
 				s.shards = append(s.shards, shard)
 			}
@@ -386,9 +389,13 @@ func (cut *Cut) cover(s set, waited time.Duration) (workers []assignment, pendin
 				waiting = append(waiting, m)
 			}
 		}
+		hasSpare := len(ready)+len(waiting) > 1
+		if slices.ContainsFunc(ready, s.hasCaughtUp) || waited < patience && slices.ContainsFunc(waiting, s.hasCaughtUp) {
+			ready = slices.DeleteFunc(ready, func(m member) bool { return !s.hasCaughtUp(m) })
+		}
 		switch {
-		case ready != nil:
-			workers = append(workers, assignment{ready[rand.IntN(len(ready))], len(ready)+len(waiting) > 1})
+		case len(ready) > 0:
+			workers = append(workers, assignment{ready[rand.IntN(len(ready))], hasSpare})
 		case waiting != nil:
 			pending = append(pending, waiting...)
 		default:

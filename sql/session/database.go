@@ -100,8 +100,6 @@ type Options struct {
 	Disk Disk
 	// Recovered is closed when the log has been replayed. No session opens before that. If it is nil, sessions open at once.
 	Recovered <-chan struct{}
-	// RecoveryPatience is how long Database.Start waits for the materialized views to recover. Zero means no limit.
-	RecoveryPatience time.Duration
 	// Replication connects the node with the other members of its cluster. It is nil on a single node.
 	Replication Replication
 	// Standby is set on a follower, whose sessions can only read. Replication must then be set too.

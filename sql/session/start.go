@@ -13,13 +13,8 @@ import (
 // It advances the time of materialized views even while nothing else is written.
 
 // Start waits until recovery has reached the end of the log, upgrades the definitions of earlier releases, and appends an event that marks the
-// start. It then waits until a snapshot of the whole database includes that event, so that queries have a snapshot to read even in an empty
-// database.
-//
-// In two cases it waits only until the tables have the event: on a promoted follower, which has such a snapshot already, and if the
-// materialized views take longer to recover than Options.RecoveryPatience.
+// start. That event gives queries a snapshot to read even in an empty database. Start returns when the tables have it.
 func (d *Database) Start(ctx context.Context) error {
-	began := time.Now()
 	if err := d.o.WaitApplied(ctx, d.o.Log.End()); err != nil {
 		return err
 	}
@@ -48,24 +43,7 @@ func (d *Database) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if d.o.Replication != nil && log.Recovering(d.o.Recovered) == nil { // The node was already serving, so it is a promoted follower.
-		return d.o.WaitApplied(ctx, ticket.Position)
-	}
-	timeoutCtx := ctx
-	if d.o.RecoveryPatience > 0 {
-		var cancel context.CancelFunc
-		timeoutCtx, cancel = context.WithDeadline(ctx, began.Add(d.o.RecoveryPatience))
-		defer cancel()
-	}
-	held, err := d.o.Versions.Acquire(timeoutCtx, ticket.Position)
-	if err != nil && timeoutCtx.Err() != nil && ctx.Err() == nil {
-		// Only RecoveryPatience has run out, so the views go on recovering while the server starts.
-		return d.o.WaitApplied(ctx, ticket.Position)
-	}
-	if err != nil {
-		return err
-	}
-	return held.Release()
+	return d.o.WaitApplied(ctx, ticket.Position)
 }
 
 // RaiseWatermarks upgrades the definitions of streams to the newest rules for computing watermarks that all members of the cluster support.

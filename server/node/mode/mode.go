@@ -57,8 +57,6 @@ var ErrNoPeers = errs.New(errs.Unsupported, "a follower of a Kafka cluster is re
 type Traits struct {
 	// Solitary: no other process reads or writes the log.
 	Solitary bool
-	// ServesEarly: no other node relies on this node's views, so it may serve clients before they have recovered.
-	ServesEarly bool
 	// ServesKafka: the node has Kafka listeners.
 	ServesKafka bool
 	// ExternalLog: the log is in a Kafka cluster, whose clients write to it directly.

@@ -31,7 +31,7 @@ type Trial struct {
 
 // NewWriter returns the mode of the only writer, and opens nothing.
 func NewWriter(o Options, newTrial func() Trial) mode.Mode {
-	w := &kafkaWriter{newOverKafka(o, mode.Traits{ExternalLog: true, ServesEarly: true}), newTrial}
+	w := &kafkaWriter{newOverKafka(o, mode.Traits{ExternalLog: true}), newTrial}
 	w.writesAlone = true
 	return w
 }

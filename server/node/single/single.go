@@ -40,7 +40,7 @@ func (s *Mode) Traits() mode.Traits {
 	if s.o.Replicate != nil {
 		return mode.Traits{ServesKafka: true, FailsOver: true, SharedTicks: true}
 	}
-	return mode.Traits{Solitary: true, ServesEarly: true, ServesKafka: true}
+	return mode.Traits{Solitary: true, ServesKafka: true}
 }
 
 func (s *Mode) Enter(context.Context) error { return nil }

@@ -69,8 +69,7 @@ type frame struct {
 	// visit is the function that every view runs at this frame, as for a checkpoint, or nil. Such a frame comes from repeatFrame: it has no
 	// changes, and the same Position as the frame before it.
 	visit *visit
-	// saved is the checkpoint that each view loads in its step to this frame. It is set only in the first frame after startup, which has no
-	// changes, and only if the views load their state in the background.
+	// saved is the checkpoint that each view loads in its step to restoringTick. It is nil in all other frames.
 	saved *checkpoint.Checkpoint
 }
 

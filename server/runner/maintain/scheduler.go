@@ -24,6 +24,8 @@ import (
 // frames.go.
 type scheduler struct {
 	o *options
+	// restoredAt is when the views began to load their state after the start.
+	restoredAt time.Time
 	// tasks lists the tasks of the views and of the backfills, oldest first. The list is replaced, never changed.
 	tasks atomic.Pointer[[]*task]
 	// ctx is the context of all steps, and canceling it interrupts them. Its cause is the first error that concerns all views.

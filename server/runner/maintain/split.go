@@ -23,7 +23,7 @@ func (r *Views) CheckSplit(ctx context.Context) (uneven bool, err error) {
 }
 
 // splitShard removes the rows of the other new shards from a shard that began as a copy of a larger shard. It acts only before that
-// shard's first tick t, while the stores are still at the Position of the copied checkpoint and no task has taken a step. The removals
+// shard's first tick t, while the stores are still at the Position of the copied checkpoint and no task has taken a change. The removals
 // from each sharded view are committed with that view's first step.
 func (c *source) splitShard(ctx context.Context, t *tick.Tick) (err error) {
 	o := c.o
@@ -31,6 +31,9 @@ func (c *source) splitShard(ctx context.Context, t *tick.Tick) (err error) {
 		return nil
 	} else if o.WithoutViews || o.Views.Complete() != c.pos || len(o.Views.Ahead()) > 0 {
 		return errs.New(errs.Invalid, "a new shard cannot start without its views")
+	}
+	if err := o.scheduler.await(ctx, o.scheduler.areViewsCaughtUp); err != nil { // The views load their state.
+		return err
 	}
 	newest, err := o.Tables.Snapshot()
 	if err != nil {

@@ -43,7 +43,7 @@ func (s *scheduler) isInLongStep(k *task) bool {
 func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !k.scheduled.Awake() || k.isBackfill() || k.behindSince.IsZero() {
+	if !k.scheduled.Awake() || k.isBackfill() {
 		return 0, nil
 	}
 	cause := s.mu.plan.FindCause(k.scheduled)
@@ -52,7 +52,8 @@ func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relat
 	} else if cause != k.scheduled {
 		waitsFor = cause.Value.Latest().Rel
 	}
-	return max(0, s.o.Clock.Now().Sub(k.behindSince)), waitsFor
+	// A view that has taken no change since the start does not know the age of the oldest one.
+	return max(0, s.o.Clock.Now().Sub(cmp.Or(k.behindSince, s.restoredAt))), waitsFor
 }
 
 // Lag returns the age of the oldest change that a view lacks.

@@ -141,8 +141,7 @@ func (t *step) run(ctx context.Context) error {
 		k.doVisit(t.visitDue)
 		t.visitDue = nil
 	}
-	// The first tick after startup may carry a checkpoint, from which the view loads its state in this step.
-	if t.end.saved != nil {
+	if t.end.number == restoringTick {
 		return t.restore(k)
 	}
 	// A step to a tick without changes (repeatFrame) only runs the visit's function, if there is one, and leaves the circuit alone.
@@ -169,7 +168,7 @@ func (t *step) restore(k *task) error {
 	if err := k.Restore(t.end.saved); err != nil {
 		return err
 	}
-	// Every view must take a step for the first tick after startup, whether or not that tick changes its inputs.
+	// Every view must take a step for the next tick too, whether or not that tick changes its inputs.
 	t.Timed = true
 	return k.SettleStart(&t.Step)
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // This file has Views, the package's entry point, and its lifecycle. Open finds the Position from which the log must be replayed, Restore
-// loads the views, Follow applies the ticks (batches of appends), Stop ends the work, and Close writes a last checkpoint. Behind Views are
+// compiles the views, Follow applies the ticks (batches of appends), Stop ends the work, and Close writes a last checkpoint. Behind Views are
 // the source, which is the goroutine that receives the ticks, one task for each view, and the scheduler, which runs the tasks' steps.
 
 // options has the settings and the state that the event loop, the scheduler and the views' tasks share.
@@ -57,6 +57,9 @@ type Views struct {
 	// isCaughtUp is set by Stop if all views have processed the last applied tick.
 	isCaughtUp bool
 }
+
+// restoringTick is the first tick after a start. It has no changes, and each view loads its state in its step to that tick.
+const restoringTick = 1
 
 var errStopped = errs.New(errs.Unavailable, "the views have stopped")
 
@@ -144,9 +147,8 @@ func (o *options) findTickEnds(stores, stops []log.Position) ([]log.Position, er
 	return slices.Compact(cuts), err
 }
 
-// Restore compiles the views of the catalog, and loads their state from the checkpoint. If the server may serve clients before the views
-// have recovered (Options.RecoveryPatience), the loading is left to each view's first step, so that only the queries of that view wait
-// for it.
+// Restore compiles the views of the catalog. Each loads its state from the checkpoint in its first step, so that only the queries of that
+// view wait for it.
 func (r *Views) Restore() error {
 	o := &r.o
 	o.scheduler = newScheduler(o)
@@ -164,14 +166,6 @@ func (r *Views) Restore() error {
 			return err
 		}
 	}
-	saved := r.saved
-	// The pointer is cleared because the checkpoint references the views' programs, which would otherwise stay in memory after a DROP.
-	r.saved = nil
-	if o.RecoveryPatience == 0 {
-		if err := restoreAll(tasks, saved); err != nil {
-			return err
-		}
-	}
 	r.source.registerHolds()
 	if err := r.source.retainFrom(r.start); err != nil {
 		return err
@@ -181,34 +175,39 @@ func (r *Views) Restore() error {
 			return err
 		}
 	}
-	if o.RecoveryPatience > 0 {
-		o.scheduler.addRestoringFrame(saved)
-		// A node that may be a replica cannot count on a new tick. If it has nothing to replay, it therefore publishes what its stores have.
-	} else if o.MayFollow() && r.start == o.ReplayEnd {
+	o.scheduler.addRestoringFrame(r.saved)
+	// The pointer is cleared because the checkpoint references the views' programs, which would otherwise stay in memory after a DROP.
+	r.saved = nil
+	// A node that may be a replica cannot count on a new tick. If it has nothing to replay, it therefore publishes what its stores have.
+	if o.MayFollow() && r.start == o.ReplayEnd {
 		return r.source.publishStored()
 	}
 	return nil
 }
 
-func restoreAll(tasks []*task, saved *checkpoint.Checkpoint) error {
-	for _, k := range tasks {
-		if err := k.Restore(saved); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// addRestoringFrame adds a tick without changes, in whose step each view loads its state from the given checkpoint. It does nothing if
-// the checkpoint is nil.
+// addRestoringFrame adds a tick without changes, in whose step each view loads its state from the given checkpoint, which may be nil.
 func (s *scheduler) addRestoringFrame(saved *checkpoint.Checkpoint) {
-	if saved == nil {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.repeatFrame(nil, nil)
-	s.mu.newest.saved = saved
+	s.mu.newest.saved, s.restoredAt = saved, s.o.Clock.Now()
+}
+
+// AwaitStart waits until all views have reached the end of the log, or until Options.RecoveryPatience has run out. The views then go on
+// recovering while the server serves clients.
+func (r *Views) AwaitStart(ctx context.Context) error {
+	waitCtx := ctx
+	if patience := r.o.RecoveryPatience; patience > 0 {
+		var cancel context.CancelFunc
+		waitCtx, cancel = context.WithDeadline(ctx, r.opened.Add(patience))
+		defer cancel()
+	}
+	complete, err := r.o.Versions.Acquire(waitCtx, r.o.Log.End())
+	if err != nil && waitCtx.Err() != nil {
+		return ctx.Err()
+	}
+	release(complete)
+	return err
 }
 
 // Stop ends all work after Follow has returned, and discards ticks until EndOfTicks is called.
@@ -300,6 +299,19 @@ func (r *Views) Recovering() bool {
 	return r.o.RecoveryPatience > 0 && log.Recovering(r.recovered) != nil
 }
 
+// IsLoading reports whether some view has yet to load its state after the start.
+func (r *Views) IsLoading() bool {
+	s := r.o.scheduler
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for place := range s.mu.plan.Awake() {
+		if s.mu.plan.At(place) < restoringTick {
+			return true
+		}
+	}
+	return false
+}
+
 // canceled is a context that has already ended, for calls that must not wait.
 var canceled = func() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -323,15 +335,15 @@ func (s *scheduler) addStored(snap *catalog.Snapshot, at log.Position) []*task {
 			s.mu.plan.SetTimed(k.scheduled, true)
 		}
 	}
-	const firstTick = 1
-	s.connect(tasks, snap, firstTick)
+	s.connect(tasks, snap, restoringTick)
 	s.tasks.Store(&tasks)
 	s.mu.newest.Ordered = s.findOrdered(snap)
 	s.endGroup()
 	return s.withProducers(tasks)
 }
 
-// publishStored publishes the first snapshot for queries straight from the stores, in a start that has nothing to replay.
+// publishStored publishes the first snapshot for queries straight from the stores, in a start that has nothing to replay. Each view joins
+// that snapshot when it has loaded its state.
 func (c *source) publishStored() error {
 	o, s := c.o, c.o.scheduler
 	m, found, err := o.Views.Marked(c.pos)
@@ -344,11 +356,6 @@ func (c *source) publishStored() error {
 	c.moment.Shared = isMarkedShared || o.Frozen && c.pos == o.Log.End()
 	c.moment.Now, _ = o.Log.TimeOf(c.pos) // This fails for an empty log, whose time then stays zero.
 	s.mu.newest.Moment.Now = c.moment.Now
-	for _, k := range s.sortTasks() {
-		if err := k.publishInitialState(); err != nil {
-			return err
-		}
-	}
 	tables, err := o.Tables.Snapshot()
 	if err != nil {
 		return err

@@ -106,8 +106,8 @@ type Options struct {
 	// MaxBacklog is the size of one relation's waiting changes, in memory or on disk, beyond which writers wait for the view that lacks them.
 	// The default is 4 GiB.
 	MaxBacklog limit.Bytes
-	// BeforeStep, unless it is nil, is called before each step of a view, and before a background write of a table or stream. Tests use it to
-	// slow down that work.
+	// BeforeStep, unless it is nil, is called before a view takes a step or loads its state, and before a background write of a table or
+	// stream. Tests use it to slow down that work.
 	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes are the thresholds at which circuits divide their work. The default depends on Memory.
 	Sizes circuit.Sizes

@@ -47,11 +47,11 @@ func (k *Task) SettleStart(t *Step) (err error) {
 	if k.splitBatch != nil {
 		return nil
 	}
-	// A possible replica with nothing to replay serves queries before any step, so its saved columnar copy is brought up to date here.
-	if t.To == k.o.ReplayEnd && k.o.MayFollow() {
-		k.rows.Resume()
+	// The step has a version on a possible replica with nothing to replay, which serves queries before any further step.
+	if err := k.publishRows(k.o.Stopping, t); err != nil || t.Version == nil {
+		return err
 	}
-	return k.publishRows(k.o.Stopping, t)
+	return k.addToVersion(t)
 }
 
 // RunningProgram returns the view's program, or nil unless the view is running.

@@ -92,6 +92,9 @@ func (v *view) load(s checkpoint.State, fits bool) error {
 	d := v.newDisk(s.Store)
 	d.EvictsRestored = !fits || v.o.EvictAlways
 	err := errs.Guard(func() error {
+		if v.o.BeforeStep != nil {
+			v.o.BeforeStep(v.o.Stopping, v.rel.ID)
+		}
 		v.program.SetSizes(v.o.circuitSizes())
 		// UseDisk is called twice. The first call lets Restore evict state while it loads. The second call attaches the state that was already on
 		// disk when the checkpoint was written.
