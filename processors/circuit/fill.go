@@ -2,6 +2,7 @@ package circuit
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -171,8 +172,27 @@ func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	if !f.sortsInput(n) { // Constants and aggregates without groups have an output without any input.
 		return f.feed(ctx, w, make([]processors.Batch, len(n.inputs)))
 	}
+	if err := f.sortCollected(w); err != nil {
+		return err
+	}
 	for k := range slices.Backward(n.inputs) {
 		if err := f.feedSorted(ctx, w, k); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sortCollected moves the rows that feed had collected for an operator, before its state was evicted, to those that wait to be sorted.
+func (f *filler) sortCollected(w Wire) error {
+	p := f.collectedInput[w]
+	if p == nil {
+		return nil
+	}
+	delete(f.collectedInput, w)
+	defer release(p.batches[0]) // An operator that sorts only on disk has one input.
+	for _, b := range p.batches[0] {
+		if err := f.accumulate(int(w), []processors.Batch{b}); err != nil {
 			return err
 		}
 	}
@@ -186,8 +206,9 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 		return nil
 	}
 	defer sorted.close()
-	// Each row of an aggregate, and each outer row of a correlated subquery, may read a group from disk. They are fed a few at a time.
-	if _, loads := f.nodes[w].operator.(processors.Loader); loads || len(in) > 1 {
+	// If the operator has evicted state or is a correlated subquery, each row may read a group from disk, so the rows are fed a few at a time.
+	if sorted.sorting.OnlyOnDisk || len(in) > 1 {
+		f.takesSeveralSteps[w] = f.takesSeveralSteps[w] || sorted.sorting.OnlyOnDisk
 		return sorted.each(anySign, f.sizes.Piece, func(chunk processors.Batch) error {
 			in[input] = chunk
 			return f.stepInSlices(ctx, w, in)
@@ -241,7 +262,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 		return f.feedEnd(ctx, w, in)
 	}
 	if f.sortsInput(&f.nodes[w]) {
-		if err := f.accumulate(int(w), in); err != nil {
+		if err := errors.Join(f.sortCollected(w), f.accumulate(int(w), in)); err != nil {
 			return err
 		}
 		return f.chargeState(w)

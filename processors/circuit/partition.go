@@ -37,16 +37,10 @@ func (c *Circuit) SetSizes(s Sizes) {
 // order of its rows sorts nothing, because a watermark might pass the rows that wait.
 func (c *Circuit) sortsInput(n *node) bool {
 	sorting, ok := op.SortingOf(n.operator, 0)
-	if !ok || c.sizes.KeepsOrder {
+	if sorting.OnlyOnDisk && (!n.usesDisk || n.loop != 0) { // A recursive query orders its changes itself.
 		return false
 	}
-	if !sorting.OnlyOnDisk {
-		return true
-	}
-	// A fill cannot know yet whether the state will fit. It sorts from the start, except for a Loader, which can change over at any row. A
-	// recursive query orders its changes itself.
-	_, loads := n.operator.(processors.Loader)
-	return n.loop == 0 && (n.usesDisk || c.filling && !loads)
+	return ok && !c.sizes.KeepsOrder
 }
 
 // partitionLarge divides the state of large operators by key, so that they can step in parallel. It skips an operator if the memory pool

@@ -38,3 +38,20 @@ func TestScatteredChangeRewritesNoGroupForEachPiece(t *testing.T) {
 		})
 	}
 }
+
+// A fill collects rows for a top-n. Another operator's growth may evict the top-n before it has taken them.
+func TestFillKeepsTheRowsThatWaitDuringAnEviction(t *testing.T) {
+	const sql = `select id, k from (select id, k, row_number() over (partition by id / 3 order by k, id) as n
+		from (select a.id, a.k || b.k as k from r a join r b on a.id = b.id) d) x where n <= 2`
+	inputs, _ := storedEvents(12_000)
+	rows := inputs[tableR.ID]
+	ample := newBoundedView(t, sql, limit.GiB)
+	ample.fill(rows)
+	for memory := 512 * limit.KiB; memory < 3*limit.MiB; memory += 256 * limit.KiB {
+		small := newBoundedView(t, sql, memory)
+		small.fill(rows)
+		if small.rows != ample.rows || small.sum != ample.sum {
+			t.Errorf("with %v: %d rows with the sum %d, want %d with %d", memory, small.rows, small.sum, ample.rows, ample.sum)
+		}
+	}
+}
