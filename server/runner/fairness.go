@@ -25,6 +25,10 @@ const (
 	maxFairnessWait = 200 * time.Millisecond
 	// A producer is slowed down only if, within the last fairnessWindow, a client has read the stores and another relation has been written.
 	fairnessWindow = 10 * time.Second
+	// A stream's events cost so little that several batches may be unapplied, which saves syncs. While another relation was written within
+	// busyWindow, the latency of those writes matters more, and each record costs at least busyCost.
+	busyWindow = time.Second
+	busyCost   = 1024
 )
 
 // fairness tracks the recent reads and writes, and each relation's unapplied records, from which AdmitFairly decides whether a producer waits.
@@ -111,11 +115,26 @@ func (f *fairness) mayDelayOthers(id delta.RelationID) bool {
 	if f.wasRead.Swap(false) {
 		f.mu.lastRead = time.Now()
 	}
-	written := f.mu.newestAt
+	return max(time.Since(f.mu.lastRead), f.sinceOthersLocked(id)) < fairnessWindow
+}
+
+// sinceOthersLocked returns how long ago a relation other than id was written.
+func (f *fairness) sinceOthersLocked(id delta.RelationID) time.Duration {
 	if id == f.mu.newest {
-		written = f.mu.othersAt
+		return time.Since(f.mu.othersAt)
 	}
-	return max(time.Since(f.mu.lastRead), time.Since(written)) < fairnessWindow
+	return time.Since(f.mu.newestAt)
+}
+
+// estimateCost returns what an append to the relation id counts towards maxUnappliedCost.
+func (f *fairness) estimateCost(id delta.RelationID, a log.Append) int64 {
+	records, cost := countRecords(a), f.costOf(a.Batches[0].Partition.Topic)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.sinceOthersLocked(id) < busyWindow {
+		cost = max(cost, busyCost)
+	}
+	return records * cost
 }
 
 // isContended reports whether mayDelayOthers holds for every relation, which is so if it holds for the one that was written last.
@@ -143,7 +162,7 @@ func (r *Runner) AdmitFairly(ctx context.Context, id delta.RelationID, a log.App
 	if !f.mayDelayOthers(id) {
 		return submit(a)
 	}
-	cost := countRecords(a) * f.costOf(a.Batches[0].Partition.Topic)
+	cost := f.estimateCost(id, a)
 	deadline := time.Now().Add(maxFairnessWait)
 	r.awaitTurn(ctx, id, deadline)
 	if cost > maxUnappliedCost {

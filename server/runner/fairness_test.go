@@ -14,6 +14,7 @@ import (
 
 func TestFastProducerWaitsForTheApplier(t *testing.T) {
 	t.Run("narrow", func(t *testing.T) { testFastProducer(t, 4097, 1024) })
+	t.Run("cheap", func(t *testing.T) { testFastProducer(t, 4097, 128) })
 	t.Run("wide", func(t *testing.T) { testFastProducer(t, 30, 200_000) })
 }
 
@@ -63,6 +64,14 @@ func testFastProducer(t *testing.T, records int, cost int64) {
 		produce("while a background job is stuck", 1, maxFairnessWait)
 		r.setApplied(end)
 		produce("until that job has ended", 1, time.Millisecond)
+		time.Sleep(busyWindow)
+		r.setApplied(end)
+		produce("after a quiet second", 1, 0)
+		if isCheap := int64(records)*cost < maxUnappliedCost; isCheap {
+			produce("with a cheap batch unapplied", 1, 0)
+		} else {
+			produce("with a costly batch unapplied", 1, maxFairnessWait)
+		}
 		time.Sleep(fairnessWindow)
 		r.fairness.noteWrite(2, time.Now())
 		produce("without readers", 1, 0)
