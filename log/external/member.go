@@ -49,6 +49,8 @@ func OpenMember(ctx context.Context, o Options, self log.Member, fit func() bool
 		signal(m.news)
 		m.changeRole(func() {}) // This wakes the callers of Role, whose leader may have changed.
 	}}
+	// After a crash, joining takes until the session of the previous process has timed out. Queries need the other shards before that.
+	m.election.list(ctx)
 	return m, nil
 }
 

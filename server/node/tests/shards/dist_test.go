@@ -426,6 +426,15 @@ func TestNodeKillRecovery(t *testing.T) {
 	const totals = "SELECT count(*), sum(id), (SELECT sum(count) FROM by_url) FROM clicks"
 	writer := w.Writer(t)
 
+	// The consumer group admits the new process only after the session of the killed one has timed out.
+	t.Run("a restarted worker reads all shards as soon as it is ready", func(t *testing.T) {
+		worker := w.Nodes[1-slices.Index(w.Nodes, writer)]
+		worker.Restart(t)
+		worker.Await(t)
+		nodetest.Expect(t, latest(t, worker), totals, "1000|500500|1000")
+		w.Await(t)
+	})
+
 	t.Run("a killed worker returns with what it has missed", func(t *testing.T) {
 		worker := w.Nodes[1-slices.Index(w.Nodes, writer)]
 		worker.Kill()
