@@ -54,6 +54,8 @@ var views = map[string]view{
 	"reached": {query: "WITH RECURSIVE r (id) AS (SELECT team + $n FROM members UNION SELECT a.id FROM accounts a JOIN r ON a.balance = r.id) SELECT id FROM r WHERE id <> $mark"},
 	"counted": {query: "WITH RECURSIVE r (id, n) AS (SELECT id, $n FROM accounts WHERE id <> $mark UNION ALL SELECT id, n + 1 FROM r WHERE n < 2) SELECT * FROM r"},
 	"medians": {query: "SELECT team, percentile_disc(0.5) WITHIN GROUP (ORDER BY balance + $n), string_agg(id::text, '-' ORDER BY id) AS ids FROM accounts WHERE id <> $mark GROUP BY team"},
+	"paired": {query: "SELECT team, u.* FROM (SELECT team, array_agg(id) AS ids, array_agg(note) AS notes, array_agg($n - balance) AS debts " +
+		"FROM accounts WHERE id <> $mark GROUP BY team) g, unnest(ids, notes, debts) u (id, note, debt)"},
 	"nearest": {query: "SELECT a.id, a.balance + $n AS balance, m.* FROM accounts a " +
 		"LEFT JOIN LATERAL (SELECT team, ticket FROM members WHERE team <= a.balance ORDER BY team DESC LIMIT 1) m ON true WHERE a.id <> $mark"},
 	"rivals": {needs: "by_team",

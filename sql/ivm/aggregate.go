@@ -32,6 +32,8 @@ type aggregateCompiler struct {
 	names              map[string]int // maps the description of a call to its index in calls
 	folds              []string       // descriptions of the calls of kind op.Fold, for the operator's label
 	results            []aggregateResult
+	// tieBreaker is the last sort key of the calls that list their rows (listorder.go), or nil.
+	tieBreaker *expr.Column
 }
 
 // aggregateResult computes one aggregate function of the query, such as avg, from results of the operator, such as a sum and a count. calls
@@ -53,6 +55,9 @@ func (c *compiler) aggregate(n *plan.Aggregate, ofTier bool) (*nodeOutput, error
 		groups[i] = in.remap(e)
 	}
 	if g.in, g.valueColumns, g.keys, err = c.addNormalizedKeys(in, groups); err != nil {
+		return nil, err
+	}
+	if err := g.addTieBreaker(); err != nil {
 		return nil, err
 	}
 	for i := range n.Calls {

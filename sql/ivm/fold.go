@@ -40,6 +40,10 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 		order.exprs = append(order.exprs, g.in.remap(k.Expr))
 		order.desc, order.nullsFirst = append(order.desc, k.Desc), append(order.nullsFirst, k.NullsFirst)
 	}
+	if g.tieBreaker != nil && listsRows(c) {
+		order.exprs = append(order.exprs, g.tieBreaker)
+		order.desc, order.nullsFirst = append(order.desc, false), append(order.nullsFirst, false)
+	}
 	in, _, places, err := g.c.extend(g.in, nil, []keyColumn{order})
 	if err != nil {
 		return err
@@ -52,9 +56,8 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	// call.Ranked is nil unless the aggregate is a percentile that reads single values by their rank. NULLs must not count in those ranks.
 	call.Ranked = g.byRank(c, codec, types, direct)
 	e := &elementEncoder{codec: codec, args: args, order: places[0], skipNulls: !c.Func.NullsToo() || call.Ranked != nil}
-	in = g.addElementColumn(e, fmt.Sprintf("elements of %v by %s", args, &order))
+	call.Kind, call.Arg = op.Fold, g.addBinaryColumn(e.encode, fmt.Sprintf("elements of %v by %s", args, &order))
 	call.Distinct = false // The operator need not remove duplicates, because foldRun does.
-	call.Kind, call.Arg = op.Fold, len(in.types)-1
 	// A user-defined aggregate (Routine) can continue from its saved state. InOrder says that its rows already arrive in the order of its
 	// ORDER BY, so that they need not be stored. Any other call starts with a new accumulator each time.
 	if feed := foldOf(c, codec, types, direct, g.c.timed); c.Func.Routine != nil && !c.Distinct {
@@ -77,16 +80,28 @@ func (g *aggregateCompiler) fold(c *plan.AggregateCall, call op.Call) error {
 	return nil
 }
 
-// addElementColumn appends a binary column to g.in, in which e encodes the sort key and the aggregate's arguments of each row.
-func (g *aggregateCompiler) addElementColumn(e *elementEncoder, label string) *nodeOutput {
+// addBinaryColumn appends a binary column to g.in, which encode computes from the other columns, and returns its index.
+func (g *aggregateCompiler) addBinaryColumn(encode func(arrow.Record) arrow.Array, label string) int {
 	out := *g.in
 	out.types = append(append([]row.Type(nil), g.in.types...), row.T(row.Bytea))
 	fields := append(append([]arrow.Field(nil), g.in.schema.Fields()...), arrow.Field{Name: "e", Type: arrow.BinaryTypes.Binary, Nullable: true})
-	out.schema = arrow.NewSchema(fields, nil)
-	e.schema = out.schema
-	out.wire = g.c.graph.Add(&op.Map{F: e.build}, label, g.in.wire)
+	schema := arrow.NewSchema(fields, nil)
+	build := func(in arrow.Record) (arrow.Record, error) {
+		col := encode(in)
+		defer col.Release()
+		return array.NewRecord(schema, append(append([]arrow.Array(nil), in.Columns()...), col), in.NumRows()), nil
+	}
+	out.schema, out.wire = schema, g.c.graph.Add(&op.Map{F: build}, label, g.in.wire)
 	g.in = &out
-	return g.in
+	return len(out.types) - 1
+}
+
+func pickArrays(in arrow.Record, cols []int) []arrow.Array {
+	arrays := make([]arrow.Array, len(cols))
+	for i, c := range cols {
+		arrays[i] = in.Column(c)
+	}
+	return arrays
 }
 
 func pick(s *arrow.Schema, cols []int) *arrow.Schema {
@@ -103,15 +118,11 @@ type elementEncoder struct {
 	args      []int
 	order     int
 	skipNulls bool
-	schema    *arrow.Schema
 	rows      state.Rows
 }
 
-func (e *elementEncoder) build(in arrow.Record) (arrow.Record, error) {
-	cols := make([]arrow.Array, len(e.args))
-	for i, a := range e.args {
-		cols[i] = in.Column(a)
-	}
+func (e *elementEncoder) encode(in arrow.Record) arrow.Array {
+	cols := pickArrays(in, e.args)
 	n := int(in.NumRows())
 	e.codec.Encode(cols, 0, n, &e.rows)
 	b := array.NewBinaryBuilder(memory.DefaultAllocator, arrow.BinaryTypes.Binary)
@@ -131,9 +142,7 @@ func (e *elementEncoder) build(in arrow.Record) (arrow.Record, error) {
 		buf = append(append(buf[:0], o...), e.rows.Row(i)...)
 		b.Append(binary.BigEndian.AppendUint32(buf, uint32(len(o))))
 	}
-	col := b.NewArray()
-	defer col.Release()
-	return array.NewRecord(e.schema, append(append([]arrow.Array(nil), in.Columns()...), col), in.NumRows()), nil
+	return b.NewArray()
 }
 
 // feeder adds the encoded input rows of one group to an accumulator, and appends the aggregate's result to b unless b is nil. The iterator

@@ -69,6 +69,8 @@ type deriver struct {
 	hasOrderedOperators bool
 	// sortEncoding is the encoding of the keys by which operators order their rows. An older view keeps the encoding that its checkpoint has.
 	sortEncoding row.SortEncoding
+	// alignsLists says that aggregates such as array_agg list the rows of a group in one order. An older view keeps the orders that it has stored.
+	alignsLists bool
 	// onlyWarns is set if the deriver runs only to collect warnings (warningsOf), and no circuit is compiled from its results.
 	onlyWarns bool
 }
@@ -81,6 +83,7 @@ func newDeriver(o Options) *deriver {
 	}
 	return &deriver{
 		sortEncoding:        sortEncoding,
+		alignsLists:         !mayHaveOldCheckpoint,
 		final:               o.Final,
 		streamSemantics:     o.Semantics >= catalog.StreamSemantics,
 		hasTimeZone:         o.Settings.Zone != nil,
