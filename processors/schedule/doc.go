@@ -23,5 +23,5 @@
 // producer's state during its own steps. Such a reader holds the producer, which then waits after each step until the reader has caught up.
 //
 // The driver classifies each step in advance as quick, medium or slow. Each class and origin has its own queue, which the driver can limit
-// separately. Between two steps the driver may claim a task, which gives the driver exclusive use of the task's state.
+// separately, and in which it ranks the steps. Between two steps the driver may claim a task, which gives the driver exclusive use of the task's state.
 package schedule

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/miracledb/miracledb/internal/delta"
 )
@@ -24,7 +25,7 @@ type Queue struct {
 	Origin delta.RelationID
 }
 
-// waiting has the tasks in one queue, oldest first.
+// waiting has the tasks in one queue, in the order of their ranks.
 type waiting[T any] struct {
 	queue Queue
 	tasks []*Task[T]
@@ -33,21 +34,24 @@ type waiting[T any] struct {
 func (s *Schedule[T]) enqueue(t *Task[T]) {
 	if !t.queued {
 		t.queued = true
-		s.push(Queue{}, t)
+		s.ready = append(s.ready, t)
 	}
 }
 
-func (s *Schedule[T]) push(queue Queue, t *Task[T]) {
-	if queue.Class == Quick {
-		s.ready = append(s.ready, t)
-		return
+// push lets a step that is not quick wait in its queue.
+func (s *Schedule[T]) push(step Step[T]) {
+	t, queue := step.Task, step.Queue
+	if s.options.Rank != nil {
+		t.rank = s.options.Rank(step)
 	}
 	i := slices.IndexFunc(s.queues, func(w waiting[T]) bool { return w.queue == queue })
 	if i < 0 {
 		i = len(s.queues)
 		s.queues = append(s.queues, waiting[T]{queue: queue})
 	}
-	s.queues[i].tasks = append(s.queues[i].tasks, t)
+	tasks := s.queues[i].tasks
+	place := sort.Search(len(tasks), func(n int) bool { return tasks[n].rank > t.rank })
+	s.queues[i].tasks = slices.Insert(tasks, place, t)
 }
 
 // pop removes the first task from the first queue for which hasRoom is true, and moves that queue to the back. The task is nil if there is none.
@@ -111,7 +115,7 @@ func (s *Schedule[T]) Next(hasRoom func(Queue) bool) (Step[T], bool) {
 		case s.isWithheld(step):
 			s.parked = append(s.parked, t)
 		case step.Queue != queue:
-			s.push(step.Queue, t)
+			s.push(step)
 		default:
 			t.busy, t.queued = true, false
 			return step, true

@@ -49,6 +49,8 @@ type Task[T any] struct {
 	// busy is set during a step, and between Claim and Unclaim. queued is set while the task waits in one of the Schedule's queues, or in the
 	// list blocked of another task.
 	busy, queued bool
+	// rank is the result of Options.Rank for the step with which the task waits in a queue.
+	rank int64
 	// inputs are the relations that this task reads.
 	inputs []*edge[T]
 	// stateReaders are the edges from the other tasks that inspect this task's state during their own steps (Input.Held).
@@ -90,6 +92,8 @@ type Options[T any] struct {
 	Passes func(T, Tick) bool
 	// Classify returns the queue in which a step waits for its turn.
 	Classify func(Step[T]) Queue
+	// Rank, if set, orders the steps within each queue except that of quick steps. The lowest rank comes first, and then the longest wait.
+	Rank func(Step[T]) int64
 }
 
 // Schedule is the state of all tasks. It is not safe for concurrent use.

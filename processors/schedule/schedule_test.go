@@ -21,6 +21,7 @@ type world struct {
 	// holds counts the holders of each stop. classes has the class of each task's steps.
 	holds   map[Tick]int
 	classes map[string]Class
+	ranks   map[string]int64
 	// preferred are the preferred ends, and merging the tasks that pass them.
 	preferred []Tick
 	merging   map[string]bool
@@ -28,9 +29,10 @@ type world struct {
 
 func newWorld() *world {
 	w := &world{tasks: map[string]*Task[string]{}, running: map[string]Step[string]{}, holds: map[Tick]int{}, classes: map[string]Class{}, merging: map[string]bool{}}
+	w.ranks = map[string]int64{}
 	w.Schedule = New(Options[string]{StopAfter: func(_ string, at Tick) Tick { return w.stopAfter(at) },
 		PreferredAfter: w.preferredAfter, Merges: func(name string) bool { return w.merging[name] },
-		Classify: w.classify})
+		Classify: w.classify, Rank: func(s Step[string]) int64 { return w.ranks[s.Task.Value] }})
 	return w
 }
 
@@ -139,6 +141,8 @@ func (w *world) run(verb string, words []string) (out []string) {
 		w.classes[words[0]] = Slow
 	case "medium":
 		w.classes[words[0]] = Medium
+	case "later":
+		w.ranks[words[0]]++
 	case "timed":
 		w.SetTimed(w.tasks[words[0]], true)
 	case "start": // start [light]: prints the steps that begin

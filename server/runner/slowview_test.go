@@ -267,3 +267,33 @@ func TestStepPassesTheQueuesOfOtherPipelines(t *testing.T) {
 		})
 	}
 }
+
+// Slow steps begin a few at a time. The view light is the newest, so in the order of arrival its step would be the last.
+func TestCheapStepPassesTheCostlyStepsOfItsTable(t *testing.T) {
+	var held heldViews
+	var begun atomic.Int64
+	s := nodetest.StartWith(t, node.Config{Spill: node.Spill{Tick: 2000}, BeforeStep: func(ctx context.Context, id delta.RelationID) {
+		if _, isHeld := held.ids.Load(id); isHeld {
+			begun.Add(1)
+		}
+		held.wait(ctx, id)
+	}})
+	t.Cleanup(held.open)
+	c := latest(t, s)
+	const load = "INSERT INTO big SELECT generate_series(1, 3000)"
+	nodetest.Exec(t, c, "CREATE TABLE big (n int) WITH (append_only)", load)
+	heavyViews := 10 * workers.Cores()
+	for i := range heavyViews {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE MATERIALIZED VIEW heavy%d AS SELECT max(md5(repeat(n::text, 4000))) FROM big", i))
+	}
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW light AS SELECT count(*) FROM big", "TABLE light")
+	for i := range heavyViews {
+		nodetest.Exec(t, c, fmt.Sprint("TABLE heavy", i))
+		held.hold(findRelation(t, s, fmt.Sprint("heavy", i)))
+	}
+	nodetest.Exec(t, c, load)
+	answers(t, c, "TABLE light", "6000")
+	if begun.Load() >= int64(heavyViews) {
+		t.Error("the light view has waited until all heavy views had begun their steps")
+	}
+}

@@ -1,6 +1,7 @@
 package maintain
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -14,6 +15,7 @@ import (
 //   - Quick steps run one after the other in one goroutine, because most take less time than waking another goroutine would.
 //   - Medium steps run in parallel, and so do slow steps. The steps of one origin, which is the table or stream that has caused them, get
 //     one slot for each core, or a single slot while memory is short. The class has twice as many, so one origin never fills it.
+//   - Within a queue, a cheap step passes the costly ones that have not waited for long (rank).
 //
 // A step cannot be preempted. Once it has run for longer than its time slice, it therefore no longer counts against these limits, and the
 // next step begins beside it.
@@ -26,6 +28,8 @@ const (
 	// mediumRows and slowRows are the numbers of input rows from which a step has at least that class.
 	mediumRows = 512
 	slowRows   = 32 << 10
+	// passedFactor bounds how long cheaper steps may pass a step in its queue, in multiples of that step's expected duration.
+	passedFactor = 8
 )
 
 // classify implements schedule.Options.Classify. It also updates the task's origin.
@@ -69,8 +73,29 @@ func (s *scheduler) chooseClass(k *task, rows int64) schedule.Class {
 	return schedule.Quick
 }
 
-// noteDuration records how long a step of the task has taken.
-func (k *task) noteDuration(took time.Duration) {
+// rank implements schedule.Options.Rank. The result is the time from which no later step passes this one.
+func (s *scheduler) rank(next schedule.Step[*task]) int64 {
+	rowTime := cmp.Or(next.Task.Value.rowTime, slowTimeSlice/slowRows)
+	expected := time.Duration(s.countRows(next)) * rowTime
+	return time.Now().Add(passedFactor * expected).UnixNano()
+}
+
+// countRows returns the number of input rows of a step. A quick step has so few that it counts as 0.
+func (s *scheduler) countRows(next schedule.Step[*task]) (rows int64) {
+	if next.Queue.Class == schedule.Quick {
+		return 0
+	}
+	for in := range s.mu.plan.InputsOf(next) {
+		rows += int64(s.o.Changes.CountRows(in.Relation, next.From, next.To))
+	}
+	return rows
+}
+
+// noteDuration records how long a step of the task has taken for the given number of input rows.
+func (k *task) noteDuration(took time.Duration, rows int64) {
+	if rows >= mediumRows {
+		k.rowTime = max(took/time.Duration(rows), 1)
+	}
 	k.wasSlow = took > 2*quickTimeSlice
 	k.longSteps++
 	if took < slowTimeSlice {

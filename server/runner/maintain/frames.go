@@ -325,7 +325,7 @@ func (s *scheduler) complete(t *step) (unused []versionRef) {
 		s.noteSaved(k)
 	}
 	k.from, k.behindSince = t.end, t.Frame.Moment.Now
-	k.noteDuration(time.Since(t.began))
+	k.noteDuration(time.Since(t.began), t.rows+t.BackfilledRows)
 	if t.Wrote {
 		k.nextRecomputeAt = time.Now().Add(recomputePauseFactor * time.Since(t.began))
 	}

@@ -53,7 +53,7 @@ func (s *scheduler) redefine(t *tick.Tick, earlier *catalog.Snapshot) (wanted, d
 		delete(dropped, k.id)
 		d := pendingDefinition{Definition: &view.Definition{Before: k.id, After: rel, Earlier: earlier}, tick: next, backfillTask: s.takeBackfill(rel)}
 		if d.backfillTask != nil {
-			d.Fill = d.backfillTask.Fill
+			d.Fill, k.rowTime = d.backfillTask.Fill, d.backfillTask.rowTime
 		}
 		k.definitions = append(k.definitions, d)
 		k.id, s.mu.byID[id] = id, k

@@ -73,7 +73,8 @@ type scheduler struct {
 func newScheduler(o *options) *scheduler {
 	s := &scheduler{o: o, handoff: make(chan *step)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt, Classify: s.classify})
+	s.mu.plan = schedule.New(schedule.Options[*task]{StopAfter: s.findStop, PreferredAfter: s.findCommit, Merges: (*task).mergesCommits, Passes: s.isExemptAt,
+		Classify: s.classify, Rank: s.rank})
 	s.mu.byID, s.mu.states = map[delta.RelationID]*task{}, map[delta.RelationID]*version.State{}
 	s.mu.unsaved = map[*task]log.Position{}
 	s.tasks.Store(new([]*task))
@@ -92,7 +93,7 @@ func (s *scheduler) beginNextStep() *step {
 		return nil
 	}
 	t := s.prepare(ticks)
-	t.began, t.buffers = now, s.estimateBuffers(ticks)
+	t.began, t.rows, t.buffers = now, s.countRows(ticks), s.estimateBuffers(ticks)
 	s.mu.running = append(s.mu.running, t)
 	return t
 }

@@ -170,6 +170,7 @@ func (b *Backfill) fill(t *Step) error {
 	from, v := b.from, b.view
 	b.from = nil
 	defer func() { _ = from.Release() }()
+	defer func() { t.BackfilledRows = v.stats.read.Load() }()
 	if err := t.prepareFill(b.ctx, v, from.Value); err != nil {
 		return err
 	}

@@ -105,6 +105,8 @@ type Result struct {
 	State   *version.State
 	// Wrote says that the step has changed the view's store, so that earlier snapshots of the stores are out of date for the view.
 	Wrote bool
+	// BackfilledRows counts the stored input rows that the first step of a backfill has read.
+	BackfilledRows int64
 	// IsSaved is set by a step that applies a definition, if the view needs no immediate checkpoint. That is so if a replay would get the
 	// same rows by computing the view at any later tick.
 	IsSaved bool
