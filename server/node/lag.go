@@ -18,15 +18,13 @@ import (
 // This file decides how long clients wait for stores and views that lag behind the log: at the start, before a commit that concerns a
 // relation with unfinished background work, and when a producer writes faster than its records are applied.
 
-// recoveryPatience returns how long a start waits for the views before it serves clients, or 0 if it waits until they have recovered. Only
-// an ordinary start serves clients early, because a rebuild, a repair or a restore is incomplete without the views.
+// recoveryPatience returns how long a start waits for the views before it serves clients, or 0 if it waits until they have recovered. A
+// rebuild or a repair waits, because it is incomplete without the views.
 func (n *Node) recoveryPatience() time.Duration {
-	forks := n.Log.History().Forks
-	restored := len(forks) > 0 && forks[len(forks)-1].Resumed.IsZero()
 	if n.sandbox || n.config.WithoutViews {
 		return 0
 	}
-	if restored || n.acceptsLoss() || n.dir.Meta.Rebuilding || n.rebuildsFromTables() {
+	if n.acceptsLoss() || n.dir.Meta.Rebuilding || n.rebuildsFromTables() {
 		return 0
 	}
 	return cmp.Or(n.config.RecoveryPatience, 3*time.Second)
