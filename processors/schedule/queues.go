@@ -41,6 +41,7 @@ func (s *Schedule[T]) enqueue(t *Task[T]) {
 // push lets a step that is not quick wait in its queue.
 func (s *Schedule[T]) push(step Step[T]) {
 	t, queue := step.Task, step.Queue
+	t.waitsIn = queue
 	if s.options.Rank != nil {
 		t.rank = s.options.Rank(step)
 	}
@@ -70,8 +71,12 @@ func (s *Schedule[T]) pop(hasRoom func(Queue) bool) (*Task[T], Queue) {
 	if len(first.tasks) > 1 {
 		s.queues = append(s.queues, waiting[T]{first.queue, first.tasks[1:]})
 	}
+	first.tasks[0].waitsIn = Queue{}
 	return first.tasks[0], first.queue
 }
+
+// WaitsIn returns the queue in which the task waits for its turn. ok is false if there is none, or if the task's next step may be quick.
+func (t *Task[T]) WaitsIn() (queue Queue, ok bool) { return t.waitsIn, t.waitsIn != Queue{} }
 
 // Waiting reports whether a task waits in the queue of quick steps, and whether one waits in another queue.
 func (s *Schedule[T]) Waiting() (quick, other bool) { return len(s.ready) > 0, len(s.queues) > 0 }

@@ -49,8 +49,9 @@ type Task[T any] struct {
 	// busy is set during a step, and between Claim and Unclaim. queued is set while the task waits in one of the Schedule's queues, or in the
 	// list blocked of another task.
 	busy, queued bool
-	// rank is the result of Options.Rank for the step with which the task waits in a queue.
-	rank int64
+	// waitsIn is the queue in which the task waits, or else the zero Queue. rank is the result of Options.Rank for its step there.
+	waitsIn Queue
+	rank    int64
 	// inputs are the relations that this task reads.
 	inputs []*edge[T]
 	// stateReaders are the edges from the other tasks that inspect this task's state during their own steps (Input.Held).

@@ -297,3 +297,21 @@ func TestCheapStepPassesTheCostlyStepsOfItsTable(t *testing.T) {
 		t.Error("the light view has waited until all heavy views had begun their steps")
 	}
 }
+
+// The views whose steps cannot begin yet name a running step as the cause of their lag.
+func TestQueuedViewNamesTheViewBeforeIt(t *testing.T) {
+	var held heldViews
+	s := nodetest.StartWith(t, node.Config{BeforeStep: held.wait})
+	t.Cleanup(held.open)
+	c := latest(t, s)
+	nodetest.Exec(t, c, "CREATE TABLE big (n int) WITH (append_only)")
+	for i := range 100 * workers.Cores() {
+		name := fmt.Sprint("heavy", i)
+		nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" AS SELECT count(*) FROM big", "TABLE "+name)
+		held.hold(findRelation(t, s, name))
+	}
+	nodetest.Exec(t, c, "INSERT INTO big SELECT generate_series(1, 3000)")
+	nodetest.Eventually(t, c, "SELECT DISTINCT left(waits_for, 5) FROM miracledb_views WHERE waits_for <> name", "heavy")
+	held.open()
+	nodetest.Eventually(t, c, "SELECT count(waits_for) FROM miracledb_views", "0")
+}

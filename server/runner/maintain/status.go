@@ -38,8 +38,8 @@ func (s *scheduler) isInLongStep(k *task) bool {
 	return slices.Contains(s.mu.running, &k.step) && time.Since(k.step.began) > statusTimeout
 }
 
-// findLag returns the age of the oldest change that a view has yet to process. waitsFor is the input that holds the view up, or nil if no
-// input does.
+// findLag returns the age of the oldest change that a view has yet to process. waitsFor is the relation that holds the view up, or nil if
+// there is none.
 func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,9 +51,22 @@ func (s *scheduler) findLag(k *task) (lag time.Duration, waitsFor *catalog.Relat
 		waitsFor, _ = s.mu.newest.Catalog.ByID(deferredInput)
 	} else if cause != k.scheduled {
 		waitsFor = cause.Value.Latest().Rel
+	} else if ahead := s.findStepAhead(k); ahead != nil {
+		waitsFor = ahead.planned.Task.Value.Latest().Rel
 	}
 	// A view that has taken no change since the start does not know the age of the oldest one.
 	return max(0, s.o.Clock.Now().Sub(cmp.Or(k.behindSince, s.restoredAt))), waitsFor
+}
+
+// findStepAhead returns the oldest running step from the queue in which a task waits for its turn, or nil. The caller holds the mutex.
+func (s *scheduler) findStepAhead(k *task) *step {
+	queue, isQueued := k.scheduled.WaitsIn()
+	for _, t := range s.mu.running {
+		if isQueued && t.planned.Queue == queue && !t.planned.Task.Value.isBackfill() {
+			return t
+		}
+	}
+	return nil
 }
 
 // Lag returns the age of the oldest change that a view lacks.
