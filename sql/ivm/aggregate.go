@@ -228,20 +228,30 @@ func (g *aggregateCompiler) addColumns(es ...expr.Expr) ([]int, error) {
 	return places, err
 }
 
+// beginFilter adds the column of a call's FILTER and returns its index, or -1 if the call has none. Until end is called, further columns are
+// computed only for the rows that pass the FILTER, so the call's arguments cannot fail on other rows.
+func (g *aggregateCompiler) beginFilter(c *plan.AggregateCall) (column int, end func(), err error) {
+	if c.Filter == nil {
+		return -1, func() {}, nil
+	}
+	at, err := g.addColumns(c.Filter)
+	if err != nil {
+		return -1, nil, err
+	}
+	g.c.guard = g.in.column(at[0])
+	return at[0], func() { g.c.guard = nil }, nil
+}
+
 // compileCall compiles one aggregate function of the query. It adds the columns for its arguments, the operator's calls, and an entry of
 // g.results.
 func (g *aggregateCompiler) compileCall(c *plan.AggregateCall) error {
-	// c.Growing says that each argument is only ever replaced by a value that includes it, so the call is treated as append-only too.
-	call := op.Call{Arg: -1, Filter: -1, AppendOnly: g.in.appendOnly || c.Growing}
-	if c.Filter != nil {
-		at, err := g.addColumns(c.Filter)
-		if err != nil {
-			return err
-		}
-		// While the guard is set, the arguments are computed only for the rows that pass the FILTER, so they cannot fail on other rows.
-		call.Filter, g.c.guard = at[0], g.in.column(at[0])
-		defer func() { g.c.guard = nil }()
+	filter, endFilter, err := g.beginFilter(c)
+	if err != nil {
+		return err
 	}
+	defer endFilter()
+	// c.Growing says that each argument is only ever replaced by a value that includes it, so the call is treated as append-only too.
+	call := op.Call{Arg: -1, Filter: filter, AppendOnly: g.in.appendOnly || c.Growing}
 	if kind, ok := firstLastKinds[c.Func.Name]; ok {
 		return g.compileFirstOrLast(c, kind, call)
 	}

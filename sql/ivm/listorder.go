@@ -56,12 +56,13 @@ func (g *aggregateCompiler) addTieBreaker() error {
 
 // addFilteredArguments adds the columns of a call's FILTER and arguments, and returns their indexes.
 func (g *aggregateCompiler) addFilteredArguments(c *plan.AggregateCall) (columns []int, err error) {
-	if c.Filter != nil {
-		if columns, err = g.addColumns(c.Filter); err != nil {
-			return nil, err
-		}
-		g.c.guard = g.in.column(columns[0])
-		defer func() { g.c.guard = nil }()
+	filter, endFilter, err := g.beginFilter(c)
+	if err != nil {
+		return nil, err
+	}
+	defer endFilter()
+	if filter >= 0 {
+		columns = append(columns, filter)
 	}
 	arguments, err := g.addColumns(c.Args...)
 	return append(columns, arguments...), err
