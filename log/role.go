@@ -39,8 +39,10 @@ const (
 	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, repartition
 	// merged views, and read definitions with catalog.WatermarkSemantics.
 	LevelOwnSettings = 3
+	// LevelExact releases read definitions with catalog.ExactSemantics.
+	LevelExact = 4
 	// Level is the level of this release.
-	Level = LevelOwnSettings
+	Level = LevelExact
 )
 
 // ClusterLevel returns the newest format level that the releases of all members can read. Without members, as on a single node, it is

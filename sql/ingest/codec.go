@@ -182,7 +182,8 @@ func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
 	switch rel.Mapping {
 	case catalog.ReleasedSemantics:
 		c.legacy = newLegacyDecoder(c, opts, w)
-	case catalog.RecordSemantics, catalog.TextSemantics, catalog.LocaleSemantics, catalog.ReferenceSemantics, catalog.WatermarkSemantics:
+	case catalog.RecordSemantics, catalog.TextSemantics, catalog.LocaleSemantics, catalog.ReferenceSemantics, catalog.WatermarkSemantics,
+		catalog.ExactSemantics:
 		c.decoder = newMappingDecoder(c, opts.Defaults, w)
 	default:
 		return nil, errs.New(errs.Corrupt, "%s was defined by a newer release: its mapping has version %d", rel.Name, rel.Mapping)

@@ -249,8 +249,11 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 
 // chooseMapping returns the Mapping for a new definition of a table or stream.
 func (d *Database) chooseMapping(rel *catalog.Relation) catalog.Semantics {
+	if log.LevelOf(d.o.Log) >= log.LevelExact {
+		return catalog.ExactSemantics
+	}
 	if d.current() {
-		return catalog.CurrentMapping
+		return catalog.WatermarkSemantics
 	}
 	if refersToOwnIndex(rel) && d.upgraded() {
 		return catalog.ReferenceSemantics

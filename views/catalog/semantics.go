@@ -23,10 +23,13 @@ const (
 	// WatermarkSemantics lets a stream's partition hold back the watermark unless it is really idle, keeps a failing event of a final view
 	// from affecting other events, and corrects right(), jsonpath and the record key of NULL. A cluster uses it from log.LevelOwnSettings on.
 	WatermarkSemantics
+	// ExactSemantics guesses nothing: no partition of a stream is idle unless the stream says so, an event far ahead of its commit does not
+	// move the watermark, and a table reads all its keys in one format. A cluster uses it from log.LevelExact on.
+	ExactSemantics
 )
 
 // CurrentMapping is the Mapping of a new definition, once all members of a cluster read it.
-const CurrentMapping = WatermarkSemantics
+const CurrentMapping = ExactSemantics
 
 // FirstMissing returns the version after the Mapping of a stored table or stream, which is the oldest change of the rules that its
 // definition lacks. It returns 0 if the definition is current, and for any other relation.

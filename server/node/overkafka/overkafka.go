@@ -32,8 +32,8 @@ const (
 )
 
 // level is the newest kind of records and definitions that this release reads in a Kafka cluster. A release that adds a kind raises it, which
-// keeps older shards from starting. Members of a Raft cluster have log.Level.
-const level = 3
+// keeps older shards from starting.
+const level = log.Level
 
 // levelOfStages is the level that added views over shards, partitioners, and shards that start from a larger shard's stores.
 const levelOfStages = 2

@@ -344,11 +344,14 @@ func (k *kafkaShard) install(ctx context.Context, c *datadir.Clone) error {
 // neededLevel returns the level that a member needs to read a catalog; 0 if any will do.
 func neededLevel(snap *catalog.Snapshot) (needed int) {
 	for _, r := range snap.Relations() {
-		if max(r.Mapping, r.Semantics) >= catalog.WatermarkSemantics && r.Kind != catalog.Rejected {
-			return level
-		}
-		if r.Staged() || r.SharedTime || r.AppendOnly || r.Partitioner != "" {
-			needed = levelOfStages
+		switch rules := max(r.Mapping, r.Semantics); {
+		case r.Kind == catalog.Rejected:
+		case rules >= catalog.ExactSemantics:
+			return log.LevelExact
+		case rules >= catalog.WatermarkSemantics:
+			needed = log.LevelOwnSettings
+		case r.Staged() || r.SharedTime || r.AppendOnly || r.Partitioner != "":
+			needed = max(needed, levelOfStages)
 		}
 	}
 	return needed
