@@ -82,6 +82,9 @@ func resultOf(k kind, slots []uint64, count uint32) (values []bool, ok bool) {
 		for j := range halfBits {
 			high, low = high || at[j] == 0, low || at[halfBits+j] == 0
 		}
+		if high && at[highSlot] == 0 { // A half cannot be both less and equal. The zeros of a result of he_eq would say so.
+			return nil, false
+		}
 		values[i] = high || at[highSlot] == 0 && low
 	}
 	return values, true

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"math"
 	"math/big"
-	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
@@ -52,7 +52,7 @@ func TestSumsAreExact(t *testing.T) {
 	var s sum
 	values := slices.Clone(edges)
 	for range 700 { // more than are added without reducing
-		values = append(values, int64(rand.Uint64()))
+		values = append(values, int64(seeded.For(t.Name()).Uint64()))
 	}
 	for _, v := range values {
 		want.Add(want, big.NewInt(v))
@@ -121,8 +121,8 @@ func TestComparisonsAreExact(t *testing.T) {
 	for range 20 {
 		a, b := make([]int64, MaxPacked), make([]int64, MaxPacked)
 		for i := range a {
-			a[i] = int64(rand.Uint64())
-			b[i] = a[i] + int64(rand.Uint64()>>rand.IntN(64)) - int64(rand.Uint64()>>rand.IntN(64))
+			a[i] = int64(seeded.For(t.Name()).Uint64())
+			b[i] = a[i] + int64(seeded.For(t.Name()).Uint64()>>seeded.For(t.Name()).IntN(64)) - int64(seeded.For(t.Name()).Uint64()>>seeded.For(t.Name()).IntN(64))
 		}
 		check(a, b)
 	}
@@ -155,11 +155,11 @@ func TestDamageIsTold(t *testing.T) {
 		for range 100 {
 			b := []byte(v.Str())
 			end := len(b) - sumSize
-			switch at := rand.IntN(end); rand.IntN(3) {
+			switch at := seeded.For(t.Name()).IntN(end); seeded.For(t.Name()).IntN(3) {
 			case 0:
-				b[at] ^= byte(1 + rand.IntN(255))
+				b[at] ^= byte(1 + seeded.For(t.Name()).IntN(255))
 			case 1:
-				b[rand.IntN(headerSize)] ^= byte(1 + rand.IntN(255))
+				b[seeded.For(t.Name()).IntN(headerSize)] ^= byte(1 + seeded.For(t.Name()).IntN(255))
 			case 2:
 				b = b[:max(at, sumSize)]
 				end = len(b) - sumSize
@@ -167,6 +167,23 @@ func TestDamageIsTold(t *testing.T) {
 			binary.BigEndian.PutUint64(b[end:], xxh3.Hash(b[:end]))
 			if got, err := k.decrypt(string(b)); err == nil {
 				t.Errorf("a damaged %s decrypts to %v", name, got)
+			}
+		}
+	}
+}
+
+func TestNoKindPassesForAnother(t *testing.T) {
+	k := testKeys(6)
+	for name, v := range samples(t, k) {
+		for other := range byte(8) {
+			b := []byte(v.Str())
+			if b[4] == other {
+				continue
+			}
+			b[4] = other
+			binary.BigEndian.PutUint64(b[len(b)-sumSize:], xxh3.Hash(b[:len(b)-sumSize]))
+			if got, err := k.decrypt(string(b)); err == nil {
+				t.Errorf("a %s decrypts to %v as kind %d", name, got, other)
 			}
 		}
 	}

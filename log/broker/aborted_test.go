@@ -22,6 +22,8 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/aborted"
@@ -251,10 +253,12 @@ func TestAbortedAtN(t *testing.T) {
 	step := 2
 	if testing.Short() {
 		step = 29
+	} else if testenv.Conformance() {
+		step = 1
 	}
 	for name, cut := range map[string]bool{"fault": false, "power cut": true} {
 		t.Run(name, func(t *testing.T) {
-			for n := rand.IntN(step); ; n += step {
+			for n := seeded.For(t.Name()).IntN(step); ; n += step {
 				mem := vfs.NewMem()
 				rng := rand.New(rand.NewPCG(uint64(n), 3))
 				var mu sync.Mutex
@@ -271,7 +275,7 @@ func TestAbortedAtN(t *testing.T) {
 					mu.Lock()
 					defer mu.Unlock()
 					want = slices.Clone(acked)
-					clone = mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rand.IntN(101), RNG: rand.New(rand.NewPCG(uint64(n), 4))})
+					clone = mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: seeded.For(t.Name()).IntN(101), RNG: rand.New(rand.NewPCG(uint64(n), 4))})
 					return nil
 				}))
 				if b, err := Open(options(faulty)); err == nil {

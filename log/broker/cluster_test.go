@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/peers"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -54,7 +54,7 @@ func (c lossyConn) Write(p []byte) (int, error) {
 
 func newTestCluster(t *testing.T, tune func(*Options)) *testCluster {
 	c := &testCluster{t: t, tune: tune}
-	subnet := fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256))
+	subnet := seeded.Subnet()
 	for i := range 3 {
 		c.members = append(c.members, &testMember{dir: filepath.Join(t.TempDir(), "log"), address: fmt.Sprint(subnet, i+1, ":7400")})
 	}

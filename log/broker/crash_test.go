@@ -16,6 +16,7 @@ import (
 	pebblevfs "github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -222,7 +223,7 @@ func TestKill(t *testing.T) {
 			t.Fatal(err)
 		}
 		acks := 0
-		kill := 20 + rand.IntN(400)
+		kill := 20 + seeded.For(t.Name()).IntN(400)
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
 			var name, nanos string

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -59,12 +60,13 @@ func newScarce(base vfs.FS, at int64) *scarce {
 // Wherever descriptors run out, the log waits or says so and goes on by itself: it loses nothing, and stops only when it is told.
 // Nobody is told that a file is damaged.
 func TestDescriptorsRunOutAtN(t *testing.T) {
-	// Every seventh one, others each run: over a few runs all of them.
 	step := int64(7)
 	if testing.Short() {
 		step = 41
+	} else if testenv.Conformance() {
+		step = 1
 	}
-	for n := 1 + rand.Int64N(step); ; n += step {
+	for n := 1 + seeded.For(t.Name()).Int64N(step); ; n += step {
 		mem := vfs.NewMem()
 		s := newScarce(mem, n)
 		var want []string

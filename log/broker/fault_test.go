@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,6 +18,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -210,12 +211,13 @@ func TestFullDisk(t *testing.T) {
 // The n-th file operation fails, for each n until the load passes: no acknowledged append is lost, nothing hangs.
 func TestFailAtN(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
-	// Every third operation, others each run: over a few runs all of them.
 	step := 3
 	if testing.Short() {
 		step = 17
+	} else if testenv.Conformance() {
+		step = 1
 	}
-	for n := rand.IntN(step); ; n += step {
+	for n := seeded.For(t.Name()).IntN(step); ; n += step {
 		mem := vfs.NewMem()
 		want, hit := loadFailingAt(t, mem, n)
 		b, stop := start(t, small(mem, "data"))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/logtest"
@@ -216,7 +216,7 @@ func TestHoldsAreOnEveryMember(t *testing.T) {
 
 // A single node's log becomes a member, is then refused without a cluster, and is a single node's again after a reset, in a new epoch.
 func TestFoundAndReset(t *testing.T) {
-	c := &testCluster{t: t, members: []*testMember{{dir: t.TempDir(), address: fmt.Sprintf("127.%d.1.1:7400", 1+rand.IntN(250))}}}
+	c := &testCluster{t: t, members: []*testMember{{dir: t.TempDir(), address: seeded.Subnet() + "1:7400"}}}
 	m, alone := c.members[0], Options{Dir: c.members[0].dir}
 	single, stop := start(t, alone)
 	p := log.Partition{Topic: logtest.CreateTopic(t, single, "t", 1, nil).ID}
@@ -252,7 +252,7 @@ func TestFoundAndReset(t *testing.T) {
 // After a crash a member does not know that its last entry is committed. A store that has applied it proves that.
 func TestAStoreProvesACommit(t *testing.T) {
 	fs := vfs.NewMem()
-	c := &testCluster{t: t, members: []*testMember{{dir: "log", address: fmt.Sprintf("127.%d.2.1:7400", 1+rand.IntN(250))}}, tune: func(o *Options) { o.FS = fs }}
+	c := &testCluster{t: t, members: []*testMember{{dir: "log", address: seeded.Subnet() + "1:7400"}}, tune: func(o *Options) { o.FS = fs }}
 	c.start(c.members[0])
 	last := c.commit(log.Partition{Topic: logtest.CreateTopic(t, c.leader(), "t", 1, nil).ID}, "a")
 	crashed := fs.CrashClone(vfs.CrashCloneCfg{})

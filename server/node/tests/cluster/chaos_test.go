@@ -21,6 +21,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -83,8 +84,8 @@ func (r *registerClients) run(ctx context.Context, dsn string, writes bool) {
 	for ; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
 		conn, err := pgx.Connect(ctx, dsn+"&miracledb.read=latest")
 		for err == nil && ctx.Err() == nil && !conn.IsClosed() {
-			op := registerOp{register: rand.IntN(registers), write: writes && rand.IntN(3) > 0, value: r.values.Add(1)}
-			if rand.IntN(2) == 0 {
+			op := registerOp{register: seeded.For("chaos").IntN(registers), write: writes && seeded.For("chaos").IntN(3) > 0, value: r.values.Add(1)}
+			if seeded.For("chaos").IntN(2) == 0 {
 				op.from = seen[op.register]
 			}
 			if result := r.do(ctx, conn, op); result.known && !op.write {
@@ -109,7 +110,7 @@ func (r *registerClients) do(ctx context.Context, conn *pgx.Conn, op registerOp)
 		tag, err = conn.Exec(ctx, "UPDATE registers SET v = $2 WHERE id = $1 AND $3::bigint IN (0, v)", op.register, op.value, op.from)
 		result.changed = tag.RowsAffected() == 1
 	} else {
-		source = []string{"registers", "register_view"}[rand.IntN(2)]
+		source = []string{"registers", "register_view"}[seeded.For("chaos").IntN(2)]
 		err = conn.QueryRow(ctx, "SELECT v FROM "+source+" WHERE id = $1", op.register).Scan(&result.value)
 	}
 	returned := time.Since(r.began)
@@ -264,7 +265,7 @@ func TestClusterChaos(t *testing.T) {
 		}
 		partition(t, cluster, cuts)
 		cuts++
-		time.Sleep(time.Duration(rand.IntN(1500)) * time.Millisecond)
+		time.Sleep(time.Duration(seeded.For("chaos").IntN(1500)) * time.Millisecond)
 		cluster.Heal()
 	}
 	underLoad()

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -128,7 +129,7 @@ func load(t *testing.T, p *nodetest.Process, a *acknowledged, round int) {
 		go func() { defer wg.Done(); produceEvents(ctx, p, a, round, w) }()
 		go func() { defer wg.Done(); writeRows(ctx, p, a, round, w) }()
 	}
-	time.Sleep(time.Duration(300+rand.IntN(1500)) * time.Millisecond)
+	time.Sleep(time.Duration(300+seeded.For(t.Name()).IntN(1500)) * time.Millisecond)
 	p.Kill()
 	cancel()
 	wg.Wait()

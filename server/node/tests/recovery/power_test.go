@@ -22,6 +22,7 @@ import (
 
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/log/anomaly"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -150,7 +151,7 @@ func (c *cuts) cut(server *nodetest.Process) {
 		c.Fatal(err)
 	}
 	c.count++
-	time.Sleep(time.Duration(rand.IntN(200)) * time.Millisecond)
+	time.Sleep(time.Duration(seeded.For(c.Name()).IntN(200)) * time.Millisecond)
 	c.kafka.Store(nil) // The server of another test may get the port, and acknowledge the records.
 	server.Kill()
 }
@@ -201,7 +202,7 @@ func (c *cuts) restart(round int) {
 	c.remount(round)
 	if round%3 == 1 {
 		recovering := nodetest.Launch(c, c.dir)
-		time.Sleep(time.Duration(rand.IntN(300)) * time.Millisecond) // an idle machine is ready after about 100
+		time.Sleep(time.Duration(seeded.For(c.Name()).IntN(300)) * time.Millisecond) // an idle machine is ready after about 100
 		c.cut(recovering)
 		c.remount(round)
 	}
