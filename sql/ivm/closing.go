@@ -119,7 +119,7 @@ func (c *compiler) newClosingOperator(n *plan.Aggregate, set []int, a *op.Aggreg
 	for _, key := range c.derived.closingGroups(n) {
 		time, _ := in.find(n.Input, n.Groups[key])
 		bucket, shift := withoutShift(time.lowerBound)
-		name := fmt.Sprint(time.base, describe(bucket))
+		name := fmt.Sprint(time.base, identify(bucket))
 		if !slices.Contains(set, key) || seen[name] { // window_start and window_end are the same window, which needs only one entry.
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 
 // Inherit copies from old into a new Program the state of the sub-plans that both have. The caller then calls Fill at the Position of old.
 func (p *Program) Inherit(old *Program) error {
-	if !old.hasAllGroups() {
+	if !old.hasAllGroups() || !meaningsOf(p.source).agree(meaningsOf(old.source)) {
 		return nil
 	}
 	return p.graph.Inherit(old.graph)

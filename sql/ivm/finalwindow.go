@@ -51,7 +51,7 @@ func (d *deriver) finalWindow(n *plan.Window) *finalWindow {
 		return nil
 	}
 	in, call := d.propertiesOf(n.Input), &n.Calls[0]
-	if !in.appendOnly() || slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return describeWindow(&c) != describeWindow(call) }) {
+	if !in.appendOnly() || slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return identifyWindow(&c) != identifyWindow(call) }) {
 		return nil
 	}
 	if s := d.findSessions(n.Input, call.PartitionBy); s != nil {

@@ -156,7 +156,7 @@ func (c *continuation) ruleOf(column int) mergeRule {
 		at := slices.IndexFunc(c.columns, func(e expr.Expr) bool {
 			time := c.plainCall(e)
 			isExtremeTime := time != nil && time.Func.Name == bound && plan.Same(time.Args[0], call.Args[1])
-			return isExtremeTime && describe(time.Filter) == describe(call.Filter)
+			return isExtremeTime && identify(time.Filter) == identify(call.Filter)
 		})
 		if at >= 0 {
 			return extremeRule(column, sign, []int{at, column}, []row.Type{c.columns[at].Type(), t})

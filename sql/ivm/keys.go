@@ -53,7 +53,7 @@ func (u *uniqueness) isKeyCoveredBy(exprs []expr.Expr) bool {
 // project returns the unique keys of a projection that computes exprs from the node's columns. If allowShifts is set, a time that differs
 // from a key column by a constant, as window_end does from window_start, may take the place of that column.
 func (u *uniqueness) project(exprs []expr.Expr, allowShifts bool) uniqueness {
-	// times has each time expression without its constant shift, and first maps the text of such an expression to the first column that has it.
+	// times has each time expression without its constant shift, and first maps the identity of such an expression to the first column that has it.
 	out, times := uniqueness{shiftedFrom: map[int]int{}}, map[int]expr.Expr{}
 	first := map[string]int{}
 	for i, e := range exprs {
@@ -64,10 +64,10 @@ func (u *uniqueness) project(exprs []expr.Expr, allowShifts bool) uniqueness {
 			continue
 		}
 		times[i] = u.unshifted(e)
-		if base, ok := first[describe(times[i])]; ok {
+		if base, ok := first[identify(times[i])]; ok {
 			out.shiftedFrom[i] = base
 		} else {
-			first[describe(times[i])] = i
+			first[identify(times[i])] = i
 		}
 	}
 	// find returns the output column that shows an input column, unchanged or else shifted by a constant. It returns -1 if there is none.

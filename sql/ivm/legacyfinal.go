@@ -68,10 +68,10 @@ func (c *watermarkTracker) legacyClosing(n *plan.Aggregate, a *op.Aggregate) (*o
 			return nil, err
 		}
 		window := &op.Window{Buckets: op.NewBuckets(a, key), Watermark: watermark, Open: open}
-		closing.Windows, seen[line.describeWindows()] = append(closing.Windows, window), true
+		closing.Windows, seen[line.identifyWindows()] = append(closing.Windows, window), true
 		c.addLegacyDueCheck(window.Due)
 		key, line = windowKey(n, func(_ int, t *timeline) bool {
-			return t.relation.ID == stream && t.hasWatermark() && !seen[t.describeWindows()]
+			return t.relation.ID == stream && t.hasWatermark() && !seen[t.identifyWindows()]
 		})
 	}
 	return closing, nil

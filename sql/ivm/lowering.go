@@ -89,7 +89,7 @@ func (d *deriver) asRanking(n *plan.Distinct) plan.Node {
 func (d *deriver) splitWindows(n *plan.Window) plan.Node {
 	var windows [][]int // the calls of each window
 	for i := range n.Calls {
-		at := slices.IndexFunc(windows, func(calls []int) bool { return describeWindow(&n.Calls[calls[0]]) == describeWindow(&n.Calls[i]) })
+		at := slices.IndexFunc(windows, func(calls []int) bool { return identifyWindow(&n.Calls[calls[0]]) == identifyWindow(&n.Calls[i]) })
 		if at < 0 {
 			at, windows = len(windows), append(windows, nil)
 		}

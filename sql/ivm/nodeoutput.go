@@ -114,11 +114,11 @@ func (c *compiler) extend(s *nodeOutput, exprs []expr.Expr, keys []keyColumn) (*
 		if col, ok := e.(*expr.Column); ok {
 			return col.Index
 		}
-		text := describe(e)
+		text := identify(e)
 		if at, ok := known[text]; ok {
 			return at
 		}
-		list, labels = append(list, e), append(labels, text)
+		list, labels = append(list, e), append(labels, describe(e))
 		known[text] = len(s.types) + len(list) - 1
 		return known[text]
 	}

@@ -37,7 +37,7 @@ func (c *compiler) compileWindow(n *plan.Window, need map[int]bool) (*nodeOutput
 	shown, places := columnsOf(need), map[int]int{}
 	var names []string
 	for _, i := range sortedColumns(wanted) {
-		if call := n.Calls[i]; describeWindow(&call) == describeWindow(last) {
+		if call := n.Calls[i]; identifyWindow(&call) == identifyWindow(last) {
 			delete(read, width+i)
 			delete(shown, width+i)
 			places[width+i], shown[len(part.Cols)] = len(part.Cols), true
@@ -85,8 +85,8 @@ func inInputOrder(n *plan.Window) bool {
 	return optimize.Presorted(n.Input) && slices.ContainsFunc(n.Calls, func(c plan.WindowCall) bool { return len(c.OrderBy) == 0 })
 }
 
-func describeWindow(call *plan.WindowCall) string {
-	return describeAll(call.PartitionBy) + "; " + describeAll(orderExprs(call.OrderBy)) + describeDirections(call.OrderBy)
+func identifyWindow(call *plan.WindowCall) string {
+	return identify(call.PartitionBy...) + "; " + identify(orderExprs(call.OrderBy)...) + describeDirections(call.OrderBy)
 }
 
 // rowMargin returns how many rows before the current row plus how many after it the calls read, or op.WholeGroup if that has no bound.

@@ -145,7 +145,7 @@ func inline(a *plan.Aggregate, p *plan.Project) *plan.Aggregate {
 func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.Node {
 	width := len(j.Left.Columns())
 	var left, right []expr.Expr // the calls to compute below the join, each over its own side's columns
-	// texts maps the text of each pushed call to its side and its index in left or right.
+	// texts maps the identity of each pushed call to its side and its index in left or right.
 	texts := map[string][2]int{}
 	// side returns 0 if an expression reads only the left side, 1 if it reads only the right side, and otherwise -1.
 	side := func(e expr.Expr) int {
@@ -169,7 +169,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.No
 			if !ok || !isPushable(c, rules) || side(c) < 0 {
 				return nil
 			}
-			text := describe(c)
+			text := identify(c)
 			if _, known := texts[text]; !known {
 				if side(c) == 0 {
 					texts[text] = [2]int{0, len(left)}
@@ -203,7 +203,7 @@ func pushBelow(a *plan.Aggregate, j *plan.Join, rules catalog.Semantics) plan.No
 				moved.Index = move(c.Index)
 				return &moved
 			}
-			if at, ok := texts[describe(x)]; ok && isCall(x) {
+			if at, ok := texts[identify(x)]; ok && isCall(x) {
 				i := width + at[1]
 				if at[0] == 1 {
 					i = width + len(left) + len(j.Right.Columns()) + at[1]

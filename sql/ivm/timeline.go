@@ -250,8 +250,8 @@ func (t *timeline) inUnit(micros int64) int64 {
 	return micros
 }
 
-// describeWindows returns a text that identifies how t divides time into windows. window_start and window_end of one window give the same text.
-func (t *timeline) describeWindows() string {
+// identifyWindows returns a text that identifies how t divides time into windows. window_start and window_end of one window give the same text.
+func (t *timeline) identifyWindows() string {
 	if end, ok := t.lowerBound.(*expr.Call); ok && end.Func.Name == "+" {
 		return describe(end.Args[0])
 	}
