@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 )
 
 // container is what a file gives one node.
@@ -121,7 +121,7 @@ type machine struct {
 }
 
 func newMachine(t *testing.T, bin string, containers []container) *machine {
-	m := &machine{bin, t.TempDir(), fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256)), containers, map[string]string{}}
+	m := &machine{bin, t.TempDir(), seeded.Subnet(), containers, map[string]string{}}
 	for _, port := range []string{":5432", ":5433", ":7400", ":8080", ":9092"} {
 		free, err := testenv.FreePort()
 		if err != nil {

@@ -34,8 +34,8 @@ type Options struct {
 	Mode Mode
 	// End closes the client's connection with a last error message. Any goroutine may call it. It is nil if the session has no connection.
 	End func(reason error)
-	// Waiting is called within Result.Next before a statement waits for further changes, so that the protocol handler can flush its buffered rows.
-	// It may be nil.
+	// Waiting is called when a statement is going to wait for long, so that the protocol handler can flush its buffered rows and the session's
+	// notices. It may be nil.
 	Waiting func() error
 }
 
@@ -87,6 +87,9 @@ type Session interface {
 	// write is durable, and seen by every later statement of the session, when Sync returns. An error puts the block in FailedTx.
 	Execute(ctx context.Context, p Prepared, args []row.Value) (Result, error)
 
+	// ExecuteOnce is Execute for a statement that the same request has just prepared, and whose columns the client has not been told. If DDL
+	// has changed them meanwhile, the Result has the new columns, where Execute fails.
+	ExecuteOnce(ctx context.Context, p Prepared, args []row.Value) (Result, error)
 	// OnlyReads reports whether a statement changes nothing, in the database or in the session.
 	OnlyReads(s Statement) bool
 	// Wait calls wait before statement s runs. Database.Cancel ends the context of wait, and Wait then returns the error of a canceled

@@ -10,7 +10,7 @@ func showsRows(b block) bool { return b.lang == "sql" && strings.Contains(b.text
 
 // example makes a psql command of a ```sql block, which must print the block's result lines.
 func example(b block) command {
-	const psql = `PGTZ=UTC PGOPTIONS='-c miracledb.read=latest' psql -h 127.0.0.1 -U miracledb -XqAt -F ' | ' -P null=NULL -v ON_ERROR_STOP=1`
+	const psql = `PGTZ=UTC psql -h 127.0.0.1 -U miracledb -XqAt -F ' | ' -P null=NULL -v ON_ERROR_STOP=1`
 	c := command{line: b.line, text: psql + " <<'END_OF_EXAMPLE'\n" + b.text + "END_OF_EXAMPLE"}
 	for line := range strings.Lines(b.text) {
 		if shown, ok := strings.CutPrefix(line, resultMark); ok {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 )
 
 // shell is one bash that runs script after script, so variables, functions and background jobs last.
@@ -30,7 +30,7 @@ type shell struct {
 func newShellReader(t *testing.T, bin string) *reader {
 	t.Helper()
 	r := emptyReader(t, bin)
-	names := []string{"127.0.10.", fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256))}
+	names := []string{"127.0.10.", seeded.Subnet()}
 	for _, port := range []string{":5432", ":7400", ":8080", ":9092"} {
 		free, err := testenv.FreePort()
 		if err != nil {

@@ -94,6 +94,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	// An append with a.Reserve frees disk space, so it may use the disk's reserve, and is not delayed for lagging followers.
 	if !a.Reserve {
 		if err := b.CheckRoom(); err != nil {
+			b.sequencer.noteRefusal()
 			return nil, err
 		}
 		b.member.throttle(ctx)

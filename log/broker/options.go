@@ -25,8 +25,8 @@ type Options struct {
 	Clock clock.Clock
 	// WatchClock keeps a jump of the system's clock from expiring data: see Broker.ClockJump. It has no effect with another Clock.
 	WatchClock bool
-	// AfterPause is called after the process was paused, as in a suspended machine. It returns a batch for partition 0 of a topic, which becomes
-	// the first append after the pause, or nil for none. It has an effect only with WatchClock, and must not call the log.
+	// AfterPause is called after the process was paused, as in a suspended machine, or the disk was full. It returns a batch for partition 0 of a
+	// topic, which becomes the first append after the pause, or nil for none. It has an effect only with WatchClock, and must not call the log.
 	AfterPause func(now time.Time) (topic string, batch []byte) `json:"-"`
 	// SystemTime replaces time.Now as the clock that WatchClock watches and that cluster members compare. Tests use it to simulate jumps.
 	SystemTime func() time.Time `json:"-"`

@@ -31,6 +31,13 @@ func (p *pauseDetector) note(now int64) {
 	p.last = now
 }
 
+// noteRefusal lets the time in which a full disk refuses appends count as a pause.
+func (q *sequencer) noteRefusal() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.pauses.isDue = q.mu.pauses.mark != nil
+}
+
 // watchPauses reads the clock every pauseCheckInterval until ctx ends, so that an idle period without appends is not taken for a pause of the
 // process.
 func (b *Broker) watchPauses(ctx context.Context) {

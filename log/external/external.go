@@ -48,6 +48,9 @@ type Options struct {
 	Grown func(ctx context.Context, t log.Topic, partitions int32) error
 	// Dropping is called before an append that drops a topic is queued. No pin keeps its records afterwards.
 	Dropping func(context.Context, log.TopicID)
+	// WhileBehind returns a batch for partition 0 of a topic, or nil for none. The writer appends it before anything else after it has stalled,
+	// and repeatedly while records of other producers have been waiting for a second. It must not call the log.
+	WhileBehind func(now time.Time) (topic string, batch []byte)
 	// Lacks is called for each append that ReadFrom returns without some of its records; it must not block.
 	Lacks func(Lack)
 	// Shard selects the partitions of sharded topics that entries have. Default: all.

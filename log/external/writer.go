@@ -1,8 +1,10 @@
 package external
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -21,6 +23,7 @@ type writer struct {
 	id        uint64    // random and odd; its first record in __commits (its claim) has it
 	offset    int64     // the next one of __commits
 	committed time.Time // when the last Kafka transaction ended
+	delays    delays
 
 	// What the round has ordered, and the state after it.
 	ordered    []*ordered
@@ -93,6 +96,9 @@ func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error
 		}
 	}
 	if scanning {
+		if err := w.markDelay(ctx); err != nil {
+			return false, err
+		}
 		busy = w.merge(ctx)
 		busy = w.orderRanges() || busy
 	}
@@ -115,7 +121,7 @@ func (w *writer) round(ctx context.Context, scanning bool) (busy bool, err error
 // order assigns an entry the next Position.
 func (w *writer) order(e *log.Entry, refs []ref, offsets []int64) *ordered {
 	w.sequence++
-	w.time = max(w.log.opts.Clock.Now().UnixNano(), w.time)
+	w.time = max(min(w.log.opts.Clock.Now().UnixNano(), cmp.Or(w.delays.latestTime, math.MaxInt64)), w.time)
 	e.Position, e.Term, e.Index, e.Time = w.log.position(w.sequence), 1, w.sequence, unixNano(w.time)
 	o := &ordered{commit: commit{position: e.Position, time: w.time, txn: e.Txn, refs: refs}, entry: e,
 		ticket: log.NewTicket(log.Appended{Position: e.Position, Time: e.Time, Offsets: offsets})}

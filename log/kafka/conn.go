@@ -186,6 +186,7 @@ func (c *conn) read(ctx context.Context) {
 	in := frameReader{in: bufio.NewReaderSize(c.net, 32<<10), conn: c.net, budget: c.server.requestBudget,
 		idle: c.server.options.IdleTimeout, stall: c.server.options.StallTimeout, maximum: int64(limit.KafkaRequest), stopping: c.server.stopping}
 	var quiet time.Time // until when nothing is read after a Produce over its quota
+	isProducer := false
 	for !c.stopping() {
 		in.maximum, in.until = int64(limit.KafkaRequest), c.authenticationDeadline()
 		if !in.until.IsZero() { // The client has yet to authenticate.
@@ -197,13 +198,17 @@ func (c *conn) read(ctx context.Context) {
 		} else if in.awaitFirstByte() != nil { // This read precedes the waits below, so it notices a throttled client that has disconnected.
 			return
 		}
+		endWait := c.beginWait(ctx, isProducer) // A producer's next request may wait before its kind is known.
 		c.pause(ctx, quiet.Sub(clock.System{}.Now()))
 		c.waitUnmuted(ctx)
 		c.waitForRoom(ctx)
 		r, err := next(ctx)
+		endWait()
 		if err != nil {
 			return
 		}
+		writes := !r.isRawToken && (r.key == produceKey || r.key == endTxnKey)
+		r.endWait, isProducer = c.beginWait(ctx, writes), isProducer || writes
 		r.conn, r.principal, r.role = c, c.identity.principal, c.identity.role
 		if !c.enqueue(ctx, r) {
 			return
@@ -214,6 +219,13 @@ func (c *conn) read(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (c *conn) beginWait(ctx context.Context, isProducer bool) (end func()) {
+	if !isProducer || c.server.options.BeginWait == nil {
+		return func() {}
+	}
+	return c.server.options.BeginWait(ctx)
 }
 
 // connMemoryDivisor limits a connection to 1/connMemoryDivisor of the memory for requests: above that, its next request is not read. Otherwise a client
@@ -231,8 +243,13 @@ func (c *conn) waitForRoom(ctx context.Context) {
 	}
 }
 
-// releaseRequest returns a request's memory to the budget, and wakes waitForRoom.
+// releaseRequest returns a request's memory to the budget, wakes waitForRoom, and ends its producer's wait.
 func (c *conn) releaseRequest(r *request) {
+	if r.throttled > 0 { // The client itself waits for that long before it sends again (KIP-219).
+		time.AfterFunc(r.throttled, r.endWait)
+	} else {
+		r.endWait()
+	}
 	c.server.requestBudget.release(r.held)
 	c.held.Add(-r.held)
 	select {

@@ -82,6 +82,8 @@ type Options struct {
 	EveryoneWithoutACL *bool
 	// Judge reports whether SQL's grants and policies grant or refuse an operation on a topic: see access.Policy.
 	Judge func(who access.Principal, op access.Operation, topic string) (granted, refused bool)
+	// BeginWait, if set, is called when a producer begins to wait for the server. end is called when it has its answer, and may send again.
+	BeginWait func(context.Context) (end func())
 	// SessionLifetime is how long an authentication is valid (connections.max.reauth.ms). With 0 it lasts as long as the connection.
 	SessionLifetime time.Duration
 	// OffsetsRetention is how long unused committed offsets are kept (offsets.retention.minutes). The default is 7 days.

@@ -20,7 +20,7 @@ func eachRow(ctx context.Context, s sql.Session, text string, yield func([][]byt
 		if err != nil {
 			return err
 		}
-		r, err := s.Execute(ctx, p, nil)
+		r, err := s.ExecuteOnce(ctx, p, nil)
 		if err != nil {
 			return err
 		}

@@ -12,17 +12,13 @@ import (
 // This file sets the hooks that take batches through the sequencer (package txn), which orders them among SQL's commits, and through the
 // schema registry. The hooks outlive a change of the leader, so each call looks up the sequencer of the current term.
 
-// setTxnHook makes the commits of Kafka transactions pass the sequencer. The time that they spend there is recorded in the log as a wait of
-// the producers (waits.go).
+// setTxnHook makes the commits of Kafka transactions pass the sequencer.
 func (n *Node) setTxnHook() {
 	table := func(id log.TopicID) *catalog.Relation {
 		rel, _ := n.Catalog.Current().ByTopic(id)
 		return rel
 	}
 	n.Log.AdmitTxns(func(ctx context.Context, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
-		if !n.traits.ExternalLog { // With a Kafka cluster no producer waits, because the cluster has answered it already.
-			defer n.beginWait(ctx)()
-		}
 		return n.term().Sequencer.AdmitTxn(table)(ctx, batches, submit)
 	})
 }
@@ -52,6 +48,15 @@ func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error 
 		return err
 	}
 	return barrier.Wait(ctx)
+}
+
+// keySettler returns txn.Options.SettleKeys. Over a Kafka cluster the hooks run inside the log's writer, which cannot wait for a commit, so
+// that mode settles the keys before it lets the writer take such records.
+func (n *Node) keySettler(t *term) func(context.Context, *catalog.Relation) error {
+	if n.traits.ExternalLog {
+		return nil
+	}
+	return func(ctx context.Context, table *catalog.Relation) error { return t.Database.SettleKeys(ctx, table) }
 }
 
 // setHook sets the admission hook of a relation's topic. With ordered, produced batches pass the sequencer.

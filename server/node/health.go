@@ -187,14 +187,14 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 	}
 	for _, s := range n.Runner.Status() {
 		if v.Sees(s.Relation) {
-			version.Inspect(n.Versions, s.Relation, func(at *version.Version) { h.Alarms = append(h.Alarms, viewAlarms(at, &s, v)...) })
+			version.Inspect(n.Versions, s.Relation, func(at *version.Version) { h.Alarms = append(h.Alarms, viewAlarms(at, &s, v, n.Runner.Now())...) })
 			h.Alarms = append(h.Alarms, lagAlarms(&s, v)...)
 		}
 	}
 }
 
 // viewAlarms returns the alarms of one view.
-func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarms []httpapi.Alarm) {
+func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer, now time.Time) (alarms []httpapi.Alarm) {
 	rel := s.Relation
 	if err := cmp.Or(dist.Stopped(at, rel), s.Broken); err != nil {
 		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
@@ -203,7 +203,9 @@ func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer) (alarm
 	if !s.Backfilling {
 		alarms = faultAlarms(at, rel, v)
 		for _, w := range s.Lateness {
-			alarms = append(alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
+			if !now.Before(w.Alarm) {
+				alarms = append(alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
+			}
 		}
 	}
 	return alarms

@@ -39,6 +39,7 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 		OffsetsRetention:   n.config.OffsetsRetention,
 		SuperUsers:         n.config.SuperUsers,
 		EveryoneWithoutACL: n.config.EveryoneWithoutACL,
+		BeginWait:          n.beginWait,
 		Judge:              t.Database.Guard().Topic,
 	})
 	if err != nil {

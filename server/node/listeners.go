@@ -64,7 +64,7 @@ func (n *Node) newHandler(t *term) http.Handler {
 	if !t.Leads {
 		o.Admit = func(next http.Handler) http.Handler { return httpapi.OnFollower(n.replication(), next) }
 	}
-	authenticated := identity.New(o, n.newRoutes(t))
+	authenticated := identity.New(o, n.recordAppendWaits(n.newRoutes(t)))
 	api := websocket.Reconnecting(httpapi.AfterRecovery(t.Ready, authenticated))
 	h := studio.Handler(httpapi.CrossOrigin(n.config.HTTPHosts, api))
 	if !t.Leads {

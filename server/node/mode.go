@@ -158,6 +158,7 @@ func (n *Node) kafkaOptions() overkafka.Options {
 		Follow:             c.Follow,
 		Version:            c.Version,
 		Clock:              c.Log.Clock,
+		WhileBehind:        n.markPause,
 		TailBytes:          c.Log.TailBytes / 2,
 		AcceptsLoss:        n.acceptsLoss,
 		AnnounceLosses:     n.announceLosses,

@@ -137,6 +137,7 @@ func (n *Node) openTerm() *term {
 		AwaitViews:  n.awaitViews,
 		SlowRows:    n.config.Spill.Commit,
 		OrderStream: n.orderStream,
+		SettleKeys:  n.keySettler(t),
 		DiskFull:    n.disk.isExhausted,
 	})
 	t.Database = session.New(n.sessionOptions(t, tables))

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"time"
 
@@ -16,8 +17,9 @@ import (
 // there, as events with catalog.WaitKey in the time topic.
 //
 // When a node begins to lead, it first appends a start event, which covers the downtime or the failover before it. This file records the
-// other waits: the time from that event until the node serves clients, a pause of the process, the time for which a former leader hangs,
-// and the time for which a lock, a relation that is behind or --max-view-lag holds a produced batch back.
+// rest. A producer waits from the first byte of its request until the answer and the end of its throttling, whatever the cause. It also
+// waits while it cannot send a request: until the node serves clients, while the process is paused or its disk is full, and while a former
+// leader hangs. Over a Kafka cluster, the log reports for how long records have waited there (external.Options.WhileBehind).
 
 // waitMarkEvery is the time between two events with catalog.WaitKey during a wait. It is well below any useful idle_timeout.
 const waitMarkEvery = 250 * time.Millisecond
@@ -42,14 +44,14 @@ func (n *Node) beginWait(ctx context.Context) (end func()) {
 	}
 }
 
-// markWait appends one event that records the wait of all producers, if any stream has a watermark.
+// markWait appends one event that records the wait of all producers, if that concerns any stream.
 func (n *Node) markWait(ctx context.Context) {
 	last, now := n.waitMarked.Load(), time.Now()
 	isRecent := last != nil && now.Sub(*last) < waitMarkEvery/2
 	if isRecent || !n.waitMarked.CompareAndSwap(last, &now) {
 		return
 	}
-	if n.hasWatermarks() {
+	if n.hasTimeouts() {
 		_, _ = n.term().Database.MarkTime(ctx, catalog.WaitKey) // a log that refuses appends has already reported why
 	}
 }
@@ -63,24 +65,37 @@ func (n *Node) withWaitMarks(throttle log.AdmissionHook) log.AdmissionHook {
 	}
 }
 
-func (n *Node) hasWatermarks() bool {
-	return slices.ContainsFunc(n.Catalog.Current().Relations(), func(r *catalog.Relation) bool { return r.Options["watermark"] != "" })
+// recordAppendWaits wraps the HTTP routes, so that a client waits for as long as its append runs.
+func (n *Node) recordAppendWaits(routes http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/append" {
+			defer n.beginWait(r.Context())()
+		}
+		routes.ServeHTTP(w, r)
+	})
 }
 
-// markPause returns the event that the log appends first after the process was paused, so that the pause counts as a wait. batch is nil if
-// no stream has a watermark.
+// hasTimeouts reports whether silence can move the watermark of any stream.
+func (n *Node) hasTimeouts() bool {
+	return slices.ContainsFunc(n.Catalog.Current().Timed(), func(r *catalog.Relation) bool {
+		return r.Options["idle_timeout"] != "" || r.Options["watermark"] != "" && r.Mapping < catalog.ExactSemantics
+	})
+}
+
+// markPause returns the event that the log appends first after it could take no records, so that this time counts as a wait. batch is nil
+// if that concerns no stream.
 func (n *Node) markPause(now time.Time) (topic string, batch []byte) {
-	if n.hasWatermarks() {
+	if n.hasTimeouts() {
 		batch, _ = session.TimeEvent(catalog.WaitKey, now) // One small record cannot fail.
 	}
 	return catalog.TimeTopic, batch
 }
 
 // takeFormerLeader returns and forgets the member that this node has last followed, whose producers may still be waiting for it. It returns
-// nil if no stream has a watermark.
+// nil if that concerns no stream.
 func (n *Node) takeFormerLeader() *log.Member {
 	former := n.formerLeader.Swap(nil)
-	if former == nil || !n.hasWatermarks() {
+	if former == nil || !n.hasTimeouts() {
 		return nil
 	}
 	return former

@@ -96,6 +96,7 @@ func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 				"CREATE MATERIALIZED VIEW size AS SELECT count(*) FROM big", "CREATE ROLE nobody", readsIndependent)
 			subscriber := nodetest.Subscribe(t, s.HTTP, "good")
 			early := s.Connect(t)
+			nodetest.Exec(t, early, "SET miracledb.read = session")
 			open := holdSlowView(t, c, "UPDATE t SET v = 10 * v")
 			answers(t, c, "TABLE total", "60")
 			then := s.Log.End()
@@ -110,7 +111,7 @@ func TestSlowViewDelaysNoOtherRelation(t *testing.T) {
 			if got := findLagging(t, s); !slices.Equal(got, []string{"above", "slow"}) {
 				t.Errorf("/v1/schema says that these views lag: %v", got)
 			}
-			answers(t, other, "SET miracledb.read = independent; TABLE size", "99")
+			answers(t, other, "TABLE size", "99")
 			answers(t, early, "SELECT count FROM slow", "0") // a session that has seen nothing newer need not wait
 			fails(t, c, "TABLE ratios", "division by zero")
 			subscriber.Await(t, s.HTTP)

@@ -169,6 +169,9 @@ func (r *Runner) setApplied(p log.Position) {
 	r.mu.changed = make(chan struct{})
 }
 
+// Now returns the time of the clock from which the log takes its commit times.
+func (r *Runner) Now() time.Time { return r.o.Clock.Now() }
+
 // HasApplied reports whether WaitApplied would return at once.
 func (r *Runner) HasApplied(p log.Position) bool {
 	r.mu.Lock()

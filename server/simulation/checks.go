@@ -79,9 +79,14 @@ func (r *run) closeWindows() error {
 	if !slices.ContainsFunc(r.model.worlds[0].rows("definitions"), isFinal) {
 		return nil
 	}
-	if err := r.play(Operation{"sql", []string{"click(0,1,120)"}}); err != nil {
-		return err
+	// The watermark waits for each partition. A click is behind the source's time by less than the watermark's interval.
+	reached := r.source.eventTime.Add(2*time.Minute - watermark)
+	for partition := range r.source.partitions {
+		if err := r.play(Operation{"produce", []string{fmt.Sprintf("click(%d,1,120)", partition)}}); err != nil {
+			return err
+		}
 	}
+	r.allPartitionsReached = reached
 	return r.play(Operation{Verb: "check"})
 }
 
@@ -266,7 +271,11 @@ func (in *inspection) checkFailing(name string) error {
 // checkClosed checks that a final view has all rows that the watermark has passed.
 func (in *inspection) checkClosed(name string, variant int) error {
 	v := views[name]
-	closed := fmt.Sprintf("SELECT * FROM (%s) o WHERE %s < (SELECT max(ts) FROM clicks) - interval '%.0f seconds'", v.oracleOf(variant), v.closes, watermark.Seconds())
+	reached := "(SELECT max(ts) FROM clicks)"
+	if in.source.partitions > 1 {
+		reached = "timestamptz '" + formatTime(in.allPartitionsReached) + "'"
+	}
+	closed := fmt.Sprintf("SELECT * FROM (%s) o WHERE %s < %s - interval '%.0f seconds'", v.oracleOf(variant), v.closes, reached, watermark.Seconds())
 	results, err := in.client.snapshot(in.at, closed, "SELECT * FROM "+name)
 	if err != nil {
 		return in.judge("reading "+name, err)

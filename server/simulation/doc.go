@@ -7,7 +7,7 @@
 // until a check sees which is the real one. The model knows no SQL: a view is compared with its query on the row executor (views.go).
 // Concurrent writes (races.go) split it into a world for each of their orders.
 // No click is ever late, so a final view must equal its query too, as far as the watermark has come. Late events have a stream and a
-// model of their own (traffic.go).
+// model of their own (traffic.go), and so has a producer that the server holds up under an idle_timeout (steady.go).
 //
 // Virtual time passes only while all goroutines wait, and the order of running goroutines is the Go scheduler's. A History therefore
 // repeats its operations and faults, but not every interleaving. A goroutine that waits for a sync.Mutex stops the time, so code that

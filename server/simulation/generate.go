@@ -193,7 +193,13 @@ var optionalSteps = []step{
 	{2, (*generator).fill},
 	{2, (*generator).slow},
 	{3, func(g *generator) { g.add("kafka-overtaken click(%d,1,1) click(%d,7,12)", g.IntN(keys), g.IntN(keys)) }},
-	{1, func(g *generator) { g.add("traffic seed=%d steps=%d", g.IntN(1000), 4+g.IntN(12)) }},
+	{1, func(g *generator) {
+		if seed, steps := g.IntN(1000), 4+g.IntN(12); seed%3 > 0 {
+			g.add("traffic seed=%d steps=%d", seed, steps)
+		} else {
+			g.add("steady %s", []string{"quota commits", "commits outage", "outage quota"}[steps%3])
+		}
+	}},
 	{3, func(g *generator) { g.add("cut %s %s", g.member(), g.maybe("deaf")) }},
 }
 

@@ -91,7 +91,7 @@ func (w *racer) write(c client, s *server) error {
 			level = "ISOLATION LEVEL " + level
 		}
 		// A session that reads the latest state would wait for the applier, and never meet a pending row.
-		_, err := c.queryWith(s, "", "BEGIN "+level, w.sql, fmt.Sprintf("SELECT pg_sleep(%f)", w.hold.Seconds()), "COMMIT")
+		_, err := c.query(s, "BEGIN "+level, w.sql, fmt.Sprintf("SELECT pg_sleep(%f)", w.hold.Seconds()), "COMMIT")
 		return err
 	case w.kind == "kafka-commit" && w.records[0].topic != "ledger":
 		return c.produceInTransaction(s, w.records, func(p *producer) error {

@@ -46,6 +46,7 @@ var operations = map[string]func(*run, Operation) error{
 	"kafka-abandon":   (*run).produceInTransaction,
 	"kafka-overtaken": (*run).produceOvertaken,
 	"traffic":         (*run).sendTraffic,
+	"steady":          (*run).sendSteadily,
 	"race":            (*run).race,
 	"http":            (*run).command,
 	"erase":           (*run).erase,
@@ -125,6 +126,8 @@ type run struct {
 	unconfirmed []sentBatch
 	// published has the time at which each publication was requested.
 	published map[string]time.Time
+	// allPartitionsReached is an event time that each partition of the stream clicks is known to have reached.
+	allPartitionsReached time.Time
 	// finalRows has the rows that each final view has shown since it was created.
 	finalRows map[string]bag
 	// usage has the result of each operation "measure".

@@ -24,14 +24,9 @@ var errNotSent = errors.New("the request was not sent")
 
 // query runs statements in a session of their own, and returns the rows of each.
 func (c client) query(s *server, statements ...string) ([][]row, error) {
-	return c.queryWith(s, "&miracledb.read=latest", statements...)
-}
-
-// queryWith is query with further parameters of the connection's URL.
-func (c client) queryWith(s *server, parameters string, statements ...string) ([][]row, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	config, err := pgconn.ParseConfig("postgres://miracledb:unused@" + s.Address + pgPort + "/miracledb?sslmode=disable&timezone=UTC" + parameters)
+	config, err := pgconn.ParseConfig("postgres://miracledb:unused@" + s.Address + pgPort + "/miracledb?sslmode=disable&timezone=UTC")
 	if err != nil {
 		return nil, err
 	}

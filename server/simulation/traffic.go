@@ -71,8 +71,7 @@ func (t *traffic) defineViews() error {
 	return nil
 }
 
-// replaceViews follows a pause, so that it does not matter how long the statements take. A view without rows would start again,
-// and none of the earlier events would be late for it.
+// replaceViews leaves views without rows alone. They would start again, and none of the earlier events would be late for them.
 func (t *traffic) replaceViews(partition int) error {
 	if err := t.pause(partition); err != nil || t.earliest >= t.lateness.watermark {
 		return err
@@ -112,7 +111,7 @@ func (t *traffic) sendOld(partition int) error {
 
 // sendBorderline sends the last event that is late, and the first that is not.
 func (t *traffic) sendBorderline(partition int) error {
-	if err := t.sendRound(partition); err != nil {
+	if err := t.sendRound(partition); err != nil || t.lateness.watermark <= nowhere { // A transaction may hold an unused partition.
 		return err
 	}
 	if err := t.send(partition, t.lateness.watermark-1); err != nil {
@@ -130,15 +129,11 @@ func (t *traffic) sendRound(first int) error {
 	return nil
 }
 
-// sendWrongTime sends an event that is hours or days ahead of the server's clock, and then an ordinary event.
+// sendWrongTime sends an event that is minutes or days ahead of the server's clock, and then an ordinary event.
 func (t *traffic) sendWrongTime(partition int) error {
-	ahead := []time.Duration{9 * time.Hour, 90 * time.Hour}[t.IntN(2)]
+	ahead := []time.Duration{10 * time.Minute, 90 * time.Hour}[t.IntN(2)]
 	second := int((time.Since(firstEvent) + ahead).Seconds())
 	_, records := t.event(partition, second)
-	if ahead < 24*time.Hour {
-		t.lateness.take(partition, second)
-		t.lateness.disregard(partition)
-	}
 	if err := t.judge("producing", t.client.produce(t.leader(), records)); err != nil {
 		return err
 	}
@@ -166,7 +161,6 @@ func (t *traffic) sendTransaction(partition int) error {
 
 func (t *traffic) pause(int) error {
 	time.Sleep(4 * time.Second)
-	t.lateness.pause()
 	return nil
 }
 
@@ -188,17 +182,16 @@ func (t *traffic) interrupt(first int) error {
 		return err
 	}
 	t.disturbed = true
-	t.lateness.pause() // Healing a cluster takes longer than the timeout.
 	return t.heal()
 }
 
 // finish closes all events, and compares the views with their queries over the punctual events.
 func (t *traffic) finish() error {
-	if err := t.pause(0); err != nil {
-		return err
-	}
-	if err := t.exec(fmt.Sprintf("INSERT INTO %s VALUES (NULL, '%s')", t.stream, formatTime(firstEvent.Add(24*time.Hour)))); err != nil {
-		return err
+	for partition := range t.clocks {
+		_, records := t.event(partition, int((24 * time.Hour).Seconds()))
+		if err := t.judge("producing", t.client.produce(t.leader(), records)); err != nil {
+			return err
+		}
 	}
 	punctual := fmt.Sprintf("(SELECT * FROM %s WHERE id IN (%s)) p", t.stream, strings.Join(t.punctual, ", "))
 	for _, v := range trafficViews {

@@ -104,6 +104,8 @@ type Decoded struct {
 	Incomplete bool
 	// Retried are the records that are copies of rejected records (see Retry).
 	Retried []Retried
+	// HasBinaryKey is set when a record's key was recognized as a binary number, and the table should settle on that format (MaySettleKeys).
+	HasBinaryKey bool
 	// provisional is set when a schema that is registered later could change what a record means.
 	provisional bool
 }
@@ -280,7 +282,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 	})
 	d.Bytes = size
 	d.Retried = c.retried
-	d.provisional = c.decoder != nil && c.decoder.provisional
+	d.provisional, d.HasBinaryKey = c.decoder != nil && c.decoder.provisional, c.SawBinaryKey()
 	return d, err
 }
 

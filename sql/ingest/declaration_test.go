@@ -81,9 +81,10 @@ func TestKeysAndChanges(t *testing.T) {
 		message("visits", "", `{"before":null,"after":{"page":"c"},"op":"u"}`))
 	s.expect("SELECT count(*), (SELECT count(*) FROM visits__rejected) FROM visits", "3|2")
 
+	s.send(message("account", long(99), `{"id":8,"n":4}`)) // This key only chooses the partition, and settles nothing.
 	s.send(message("account", long(1<<24+5), `{"n":1}`), message("account", long(7), `{"n":2}`), message("account", long(1<<24+5), ""),
-		message("account", long(99), `{"id":8,"n":4}`), message("account", "99", `{"id":9,"n":8}`), message("account", "\xff\x00\xc8", ""),
-		message("account", `{"id":7}`, `{"before":{"id":7,"n":null},"after":null,"op":"d"}`), message("account", "", `{"before":null,"after":{"id":10,"n":16},"op":"r"}`))
+		message("account", "99", `{"id":9,"n":8}`), message("account", "\xff\x00\xc8", ""),
+		message("account", long(7), `{"before":{"id":7,"n":null},"after":null,"op":"d"}`), message("account", "", `{"before":null,"after":{"id":10,"n":16},"op":"r"}`))
 	s.expect("SELECT * FROM total", "20")
 	s.expect(`SELECT _offset, position('\x00' IN convert_to(reason, 'UTF8')) FROM account__rejected`, "4|0\n5|0")
 

@@ -161,10 +161,10 @@ func (p *producers) publish() {
 	p.check(err)
 }
 
-// key spells a key in any of the forms, whatever the value's format is.
+// key spells a key in any of the forms that are not binary, whatever the value's format is.
 func (p *producers) key(id int64) string {
-	return []string{fmt.Sprint(id), fmt.Sprintf(`{"Id": %d}`, id), long(id), long(id)[4:], fmt.Sprintf("Struct{ID=%d}", id),
-		p.keyFrame["avro"] + longs(id), p.keyFrame["protobuf"] + string([]byte{8, byte(id)})}[p.random.IntN(7)]
+	return []string{fmt.Sprint(id), fmt.Sprintf(`{"Id": %d}`, id), fmt.Sprintf("Struct{ID=%d}", id),
+		p.keyFrame["avro"] + longs(id), p.keyFrame["protobuf"] + string([]byte{8, byte(id)})}[p.random.IntN(5)]
 }
 
 // change returns the records of one random upsert or delete, and its SQL.

@@ -105,6 +105,7 @@ func (m *mappingDecoder) matchKeyToRow(into row.Row, r *record.Record) (mismatch
 		into[i] = values[n]
 	}
 	if !guessed || r.Value == nil { // a value that disagrees is rejected
+		m.noteKey(r.Key, guessed, false)
 		return ""
 	}
 	v, err := m.decodeValue(r, false)
@@ -116,6 +117,7 @@ func (m *mappingDecoder) matchKeyToRow(into row.Row, r *record.Record) (mismatch
 			return mismatchMark
 		}
 	}
+	m.noteKey(r.Key, guessed, true)
 	return ""
 }
 

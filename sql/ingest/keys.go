@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"hash/fnv"
 	"math"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/internal/row/mapping"
+	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -48,6 +50,30 @@ func writtenFormat(rel *catalog.Relation) string {
 		return format
 	}
 	return ""
+}
+
+// MaySettleKeys reports whether a table has yet to find out if its producers write numbers as text or in binary. The four bytes "1234" are
+// either, so the table must not decide that for each record. The first key that can only be binary gives it the key_format binary.
+func MaySettleKeys(rel *catalog.Relation) bool {
+	if format := rel.Options[mapping.KeyFormat]; rel.Kind != catalog.Table || len(rel.Key) != 1 || format != "" && format != "auto" {
+		return false
+	}
+	return slices.Contains([]row.OID{row.Int2, row.Int4, row.Int8, row.Float4, row.Float8}, rel.Columns[rel.Key[0]].Type.OID)
+}
+
+// noteKey is called for a key that has named its record's row. isConfirmed says that the value does not contradict it.
+func (m *mappingDecoder) noteKey(key []byte, guessed, isConfirmed bool) {
+	if !guessed || mapping.LooksLikeStruct(key) {
+		return
+	}
+	id, _, framed := schema.Frame(key)
+	mayAwaitSchema := framed && id != 0
+	m.sawBinaryKey = m.sawBinaryKey || isConfirmed || !mayAwaitSchema
+}
+
+// SawBinaryKey reports whether the last batch that was decoded or marked should settle the table's keys (MaySettleKeys).
+func (c *Codec) SawBinaryKey() bool {
+	return c.decoder != nil && c.decoder.sawBinaryKey && MaySettleKeys(c.Relation)
 }
 
 // appendKey appends the key that SQL writes for a row. Errors: 0A000 when the format has none for the primary key.

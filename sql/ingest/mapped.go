@@ -37,6 +37,8 @@ type mappingDecoder struct {
 	notNull                  []int
 	// provisional is set once a record's meaning could change with a schema that is not registered yet.
 	provisional bool
+	// sawBinaryKey is set once a key has named its row as a binary number.
+	sawBinaryKey bool
 }
 
 func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
@@ -96,7 +98,7 @@ func (m *mappingDecoder) begin(at Place) {
 	}
 	m.valueSchemas.begin(before)
 	m.keySchemas.begin(before)
-	m.provisional = false
+	m.provisional, m.sawBinaryKey = false, false
 }
 
 // read maps a record's value and metadata into memory that the next call reuses.
@@ -306,10 +308,14 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 		switch {
 		case into[i].IsNull():
 			into[i] = row.Own(values[n])
-		case row.CompareTyped(m.schema.Columns[i].Type, into[i], values[n]) != 0 && !(guessed && valueHasKey):
+		case row.CompareTyped(m.schema.Columns[i].Type, into[i], values[n]) == 0:
+		case guessed && valueHasKey:
+			return ""
+		default:
 			return "the key and the value disagree about \"" + m.schema.Columns[i].Name + "\" (see key_format)"
 		}
 	}
+	m.noteKey(key, guessed, valueHasKey)
 	return ""
 }
 

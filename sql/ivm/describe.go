@@ -15,8 +15,7 @@ import (
 // view, so a changed text invalidates existing checkpoints. The file also has functions that walk a plan, and the check that a plan's
 // result depends only on its inputs.
 
-// describe returns a complete text of an expression: two expressions with the same text compute the same. The text goes into the labels of
-// operators, and so into the plan's hash.
+// describe returns the text of an expression for the labels of operators, and so for the plan's hash. Compare expressions with identify.
 func describe(e expr.Expr) string {
 	args := func(name string, xs ...expr.Expr) string { return name + "(" + describeAll(xs) + ")" }
 	switch e := e.(type) {

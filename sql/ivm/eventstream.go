@@ -1,6 +1,8 @@
 package ivm
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -16,26 +18,27 @@ import (
 //
 // There are two timeouts. A partition is silent once it has had no rows for the partition timeout, and then stops holding the watermark back.
 // The whole stream is idle once it has had no rows for the stream timeout, and its event time then advances with the log's time. The option
-// idle_timeout sets both. Without it, the partition timeout has a default, and the stream never becomes idle.
+// idle_timeout sets both. Without it, no partition becomes silent and the stream never becomes idle.
 //
 // A view's watermarkTracker (watermark.go) and the StreamTracker (streams.go) drive each eventStream: observeAppend reads the rows of an append,
 // commit applies the append, and advance lets time pass. advance stores the results of silentTimeAt and reachedAt, which only predict. A backfill
 // finds the first event time in another way (streamstart.go).
 
 const (
-	// defaultMaxFuture is how far an event's time may be ahead of its commit and still move the watermark. Without a bound one wrong
-	// clock would close all windows for years. A day covers local times in a column without a time zone.
-	defaultMaxFuture = 24 * time.Hour
-	// defaultPartitionTimeout is how long a silent partition holds the watermark back. It covers the batches that one producer sends to several
-	// partitions at once, and delays a window little.
-	defaultPartitionTimeout = 3 * time.Second
+	// defaultMaxFuture is how far an event's time may be ahead of its commit and still move the watermark. One wrong clock makes the events
+	// of at most that long late.
+	defaultMaxFuture = time.Minute
+	// noTimeout is the partition timeout of a stream without idle_timeout, in microseconds. It can be added to any time of the log.
+	noTimeout = op.Never / 4
+	// These are the defaults of streams from before catalog.ExactSemantics.
+	releasedMaxFuture, releasedPartitionTimeout = 24 * time.Hour, 3 * time.Second
 	// samplesPerTimeout is how many samples of a stream's progress (streamState.samples) are kept for each partition timeout. Because the samples
 	// are coarse, a silent partition may hold the watermark back for up to 1/samplesPerTimeout of the timeout longer.
 	samplesPerTimeout = 16
 )
 
 // streamRules are the options of a stream that affect its watermark, with durations in microseconds. maxFuture is the option max_future, and
-// partitionTimeout is the option idle_timeout or its default.
+// partitionTimeout is the option idle_timeout, or noTimeout.
 type streamRules struct {
 	// partitions is the number of the stream's partitions, or 0 for a stream of an earlier release, whose partitions all count as one.
 	partitions, maxFuture, partitionTimeout int64
@@ -48,10 +51,14 @@ type streamRules struct {
 
 func rulesOf(r *catalog.Relation) streamRules {
 	rules := streamRules{
-		partitions:       int64(max(r.Partitions, 1)),
-		maxFuture:        plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
-		partitionTimeout: plan.TimeOption(r, "idle_timeout", defaultPartitionTimeout).Microseconds(),
-		streamTimeout:    plan.TimeOption(r, "idle_timeout", 0).Microseconds(),
+		partitions:    int64(max(r.Partitions, 1)),
+		maxFuture:     plan.TimeOption(r, "max_future", defaultMaxFuture).Microseconds(),
+		streamTimeout: plan.TimeOption(r, "idle_timeout", 0).Microseconds(),
+	}
+	rules.partitionTimeout = cmp.Or(rules.streamTimeout, noTimeout)
+	if r.Mapping < catalog.ExactSemantics {
+		rules.maxFuture = plan.TimeOption(r, "max_future", releasedMaxFuture).Microseconds()
+		rules.partitionTimeout = cmp.Or(rules.streamTimeout, releasedPartitionTimeout.Microseconds())
 	}
 	if r.Mapping < catalog.RecordSemantics {
 		// Earlier releases treated all partitions as one, and a replay must close the same windows as they did.
@@ -300,7 +307,7 @@ func (s *eventStream) inMicros(time int64) int64 {
 func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
 	times := s.rows.Rows.Column(s.column)
 	plausible := a.Time.UnixMicro() + s.rules.maxFuture
-	newest := op.Before
+	newest, ahead := op.Before, int64(0)
 	end := min(a.End, s.rows.Len())
 	for i := s.rowsObserved; i < end; i++ {
 		t := op.TimeAt(times, i)
@@ -310,12 +317,14 @@ func (s *eventStream) observeAppend(a Append, watermark int64) (late int64) {
 		// Under the legacy rules, a late row does not count as activity of its partition.
 		if t <= plausible && (t >= watermark || !s.rules.isLegacy()) {
 			newest = max(newest, t)
+		} else if t > plausible && t != op.Never {
+			ahead++
 		}
 	}
 	if newest != op.Before && !s.isView {
 		s.pendingTimes = append(s.pendingTimes, partitionTime{a.Partition, newest})
 	}
-	s.lateness.count(a, int64(end-s.rowsObserved), late)
+	s.lateness.count(a, tally{int64(end - s.rowsObserved), late, ahead})
 	return late
 }
 
@@ -327,13 +336,22 @@ func (s *eventStream) markObserved(a Append) {
 	}
 }
 
+// awaitsUnusedPartitions reports whether a partition that has never had a record holds the watermark back, whatever SQL inserts. Once a producer
+// has written one partition, it may go on with the others.
+func (s *eventStream) awaitsUnusedPartitions() bool {
+	isUsed := func(p timeProgress) bool { return p.newest != op.Before }
+	return s.rules.partitionTimeout == noTimeout && s.rules.partitions > 1 && slices.ContainsFunc(s.partitions, isUsed)
+}
+
 // commit advances the partitions to the event times that observeAppend has collected for an append. Rows that SQL has inserted advance all silent
 // partitions.
 func (s *eventStream) commit(now int64) {
 	for _, t := range s.pendingTimes {
 		if s.countsForAllPartitions(t.partition) {
 			s.overall = timeProgress{max(s.overall.newest, t.newest), now}
-			s.silentTime = max(s.silentTime, t.newest)
+			if !s.awaitsUnusedPartitions() {
+				s.silentTime = max(s.silentTime, t.newest)
+			}
 			continue
 		}
 		s.forgetWrongClock(t, now)

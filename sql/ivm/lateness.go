@@ -10,12 +10,15 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// This file warns the user of two problems with a view's watermark: many events arrive behind it, or a partition or an open Kafka
-// transaction has kept it from advancing for minutes.
+// This file warns the user of three problems with a view's watermark: many events arrive behind it, most are too far ahead to move it, or a
+// partition or an open Kafka transaction keeps it from advancing.
 
 const (
-	// latenessPeriod is how long a watermark may be held back without a warning. Late rows are counted over the current and the previous
-	// period of this length.
+	// holdAlarmAfter is how long a watermark may be held back without an alarm.
+	holdAlarmAfter = 30 * time.Second
+	// usualSkew is how far the event times of partitions may be apart without a finding, if the watermark's interval is shorter.
+	usualSkew = int64(10 * time.Second / time.Microsecond)
+	// Late rows are counted over the current and the previous period of length latenessPeriod.
 	latenessPeriod = int64(5 * time.Minute / time.Microsecond)
 	// A partition gets a warning if more than 1/lateShare of its rows are late, and the late rows number at least minLateRows.
 	lateShare, minLateRows = 100, 10
@@ -31,12 +34,14 @@ type lateness struct {
 	reached, since int64
 }
 
-type tally struct{ rows, late int64 }
+// tally counts rows, and those among them that were late or beyond max_future.
+type tally struct{ rows, late, ahead int64 }
 
-func (l *lateness) count(a Append, rows, late int64) {
+func (t tally) plus(u tally) tally { return tally{t.rows + u.rows, t.late + u.late, t.ahead + u.ahead} }
+
+func (l *lateness) count(a Append, t tally) {
 	l.rotatePeriod(a.Time.UnixMicro())
-	t := l.tallies[0][a.Partition]
-	l.tallies[0][a.Partition] = tally{t.rows + rows, t.late + late}
+	l.tallies[0][a.Partition] = l.tallies[0][a.Partition].plus(t)
 }
 
 // rotatePeriod starts a new period if now lies outside the current one.
@@ -59,9 +64,8 @@ func (l *lateness) noteProgress(reached, newest, now int64) {
 	}
 }
 
-// worstPartition returns the partition with the most late rows in the last two periods before now, and its counts. It considers only
-// partitions that exceed lateShare and minLateRows. most is zero if there is no such partition.
-func (l *lateness) worstPartition(now int64) (partition int32, most tally) {
+// recentTallies returns the counts of each partition in the last two periods before now.
+func (l *lateness) recentTallies(now int64) map[int32]tally {
 	sums := map[int32]tally{}
 	for age, tallies := range l.tallies {
 		// These tallies belong to the period l.period-age, and count only if that is the period of now or the one before it.
@@ -69,50 +73,71 @@ func (l *lateness) worstPartition(now int64) (partition int32, most tally) {
 			break
 		}
 		for p, t := range tallies {
-			sums[p] = tally{sums[p].rows + t.rows, sums[p].late + t.late}
+			sums[p] = sums[p].plus(t)
 		}
 	}
-	for _, p := range slices.Sorted(maps.Keys(sums)) {
-		if t := sums[p]; t.late >= minLateRows && t.late*lateShare > t.rows && t.late > most.late {
-			partition, most = p, t
-		}
-	}
-	return partition, most
+	return sums
 }
 
-// Lateness returns warnings for a view with emit = 'on_window_close' that has recently had many late rows, or whose watermark has been held
-// back for minutes.
+// Lateness returns what is wrong with the watermark of a view with emit = 'on_window_close'.
 func (p *Program) Lateness() (warnings []version.Warning) {
 	c := p.timed.finalWatermarks
 	if c == nil {
 		return nil
 	}
 	for _, s := range c.streams {
+		tallies := s.lateness.recentTallies(c.now)
 		if c.lateRows >= minLateRows {
-			warnings = append(warnings, s.warnOfLateRows(c.now)...)
+			warnings = append(warnings, s.warnOfLateRows(tallies)...)
 		}
-		if since := s.lateness.since; since != 0 && c.now-since >= latenessPeriod && !s.isSharded {
+		if !s.isView {
+			warnings = append(warnings, s.warnOfFutureRows(tallies)...)
+		}
+		if s.lateness.since != 0 && !s.isSharded && !s.isView {
 			warnings = append(warnings, s.warnOfHold(c.now)...)
 		}
 	}
 	return warnings
 }
 
-func (s *eventStream) warnOfLateRows(now int64) []version.Warning {
-	partition, t := s.lateness.worstPartition(now)
-	if t.late == 0 {
-		return nil
+// warnOfLateRows names the partition with the most late rows, among those that exceed lateShare and minLateRows.
+func (s *eventStream) warnOfLateRows(tallies map[int32]tally) (warnings []version.Warning) {
+	most := int64(0)
+	for _, p := range slices.Sorted(maps.Keys(tallies)) {
+		if t := tallies[p]; t.late >= minLateRows && t.late*lateShare > t.rows && t.late > most {
+			most, warnings = t.late, []version.Warning{{Text: fmt.Sprintf("%d of the last %d events %s were late", t.late, t.rows, s.describeSource(p)),
+				Hint: "Raise the stream's idle_timeout for a backlog or a partition that pauses, and its watermark for events out of order. " +
+					"If miracledb_views.watermark is in the future, lower max_future. Then create the view again to count the late events."}}
+		}
 	}
-	source := fmt.Sprintf("in partition %d of %q", partition, s.name)
-	if s.isView || partition == AllPartitions {
-		source = fmt.Sprintf("of %q", s.name)
-	}
-	return []version.Warning{{Text: fmt.Sprintf("%d of the last %d events %s were late", t.late, t.rows, source),
-		Hint: "Raise the stream's idle_timeout for a backlog or a partition that pauses, and its watermark for events out of order. " +
-			"If miracledb_views.watermark is in the future, lower max_future. Then create the view again to count the late events."}}
+	return warnings
 }
 
+// warnOfFutureRows names a partition most of whose events do not move the watermark.
+func (s *eventStream) warnOfFutureRows(tallies map[int32]tally) []version.Warning {
+	for _, p := range slices.Sorted(maps.Keys(tallies)) {
+		if t := tallies[p]; t.ahead*2 > t.rows {
+			return []version.Warning{{
+				Text: fmt.Sprintf("%d of the last %d events %s were more than max_future ahead of the server's clock, and close no window", t.ahead, t.rows, s.describeSource(p)),
+				Hint: "Correct the producer's clock. For local times in a column without a time zone, raise the stream's max_future."}}
+		}
+	}
+	return nil
+}
+
+func (s *eventStream) describeSource(partition int32) string {
+	if s.isView || partition == AllPartitions {
+		return fmt.Sprintf("of %q", s.name)
+	}
+	return fmt.Sprintf("in partition %d of %q", partition, s.name)
+}
+
+// warnOfHold names what keeps the watermark behind the stream's newest event. The partitions of a stream are never quite level, so a
+// small distance does not count.
 func (s *eventStream) warnOfHold(now int64) []version.Warning {
+	if subSaturating(s.overall.newest, max(s.delay, usualSkew)) <= s.reached {
+		return nil
+	}
 	cause, least := "", op.Never
 	for index := range max(len(s.partitions), int(s.rules.partitions)) {
 		p := noProgress
@@ -131,7 +156,7 @@ func (s *eventStream) warnOfHold(now int64) []version.Warning {
 			cause = fmt.Sprintf("an open transaction of producer %d in partition %d", t.producer, t.partition)
 		}
 	}
-	held := (time.Duration(now-s.lateness.since) * time.Microsecond).Truncate(time.Minute)
-	return []version.Warning{{Text: fmt.Sprintf("the watermark of %q has been held back for %v by %s", s.name, held, cause),
-		Hint: "End the transaction, correct or stop the partition's producer, or lower the stream's idle_timeout."}}
+	return []version.Warning{{Text: fmt.Sprintf("the watermark of %q is held back by %s", s.name, cause),
+		Hint:  "End the transaction, or correct the partition's producer. To go on without a silent partition, set or lower the stream's idle_timeout.",
+		Alarm: time.UnixMicro(s.lateness.since).Add(holdAlarmAfter)}}
 }

@@ -33,6 +33,7 @@ const liveViewsColumns = `9001 pg_catalog.miracledb_views v
  cpu_time interval
  cpu_load double precision
  waits_for text
+ watermark_warning text
 `
 
 // LiveViews is a Session that knows what materialized views are doing, and how far they are behind the log.
@@ -74,6 +75,13 @@ func miracledbViews(c *scan) {
 		f["backfill_rows"], f["backfill_total"], f["progress"] = num(v.Read), num(v.Total), row.NewFloat(1)
 		if v.Closing {
 			f["watermark"], f["late_rows"] = row.NewTimestamp(v.Watermark), num(v.Late)
+		}
+		var findings []string
+		for _, w := range v.Lateness {
+			findings = append(findings, w.Text+". "+w.Hint)
+		}
+		if len(findings) > 0 {
+			f["watermark_warning"] = text(strings.Join(findings, "\n"))
 		}
 		if v.Backfilling {
 			f["progress"] = row.NewFloat(min(1, float64(v.Read)/float64(max(1, v.Total))))

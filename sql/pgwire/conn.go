@@ -283,7 +283,7 @@ func (c *conn) runStatements(ctx context.Context, text string) error {
 		if len(p.Params()) > 0 {
 			return errs.SQL(codes.UndefinedParameter, "there is no parameter $1")
 		}
-		r, err := c.session.Execute(ctx, p, nil)
+		r, err := c.session.ExecuteOnce(ctx, p, nil)
 		if err != nil {
 			return err
 		}

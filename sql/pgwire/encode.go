@@ -70,6 +70,11 @@ func (c *conn) writeNotices() {
 	}
 }
 
+func (c *conn) flushWithNotices() error {
+	c.writeNotices()
+	return c.flush()
+}
+
 func (c *conn) writeNotice(n sql.Notice) {
 	c.begin('N')
 	c.writeFields('S', n.Severity, 'V', n.Severity, 'C', n.State, 'M', n.Message, 'D', n.Detail, 'H', n.Hint)

@@ -125,7 +125,7 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 		}
 	}
 	s, err := c.server.o.Database.Open(ctx, sql.Options{User: role.Name, Database: params["database"], TLS: c.tlsState,
-		Remote: c.net.RemoteAddr().String(), Settings: params, End: c.terminate, Waiting: c.flush})
+		Remote: c.net.RemoteAddr().String(), Settings: params, End: c.terminate, Waiting: c.flushWithNotices})
 	if err != nil {
 		return c.fatal(err)
 	}

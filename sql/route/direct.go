@@ -14,7 +14,7 @@ func (s *Frame) Direct() bool {
 	// A statement under EXPLAIN ANALYZE also counts as nested.
 	isTopLevel := s.outerVersion == nil && s.enclosing == nil && s.analysis == nil
 	forcesExecutor := m.Route == "row" || m.Route == "analytic"
-	return isTopLevel && !forcesExecutor && !s.needsSnapshot() && !m.Latest && m.AsOf == ""
+	return isTopLevel && !forcesExecutor && !s.needsSnapshot() && m.AsOf == ""
 }
 
 // Evaluate calls fn, which evaluates expressions with ectx outside a query. During the call, ectx has what a query would give it: a check
@@ -30,6 +30,9 @@ func (s *Frame) Evaluate(ctx context.Context, ectx *expr.Ctx, fn func() error) e
 // the query's condition, which may be nil. For any other query, key is nil.
 func (s *Frame) PrimaryKey(ctx context.Context, r *Route, args []row.Value) (key []expr.Evaluator, rest expr.Predicate, err error) {
 	if err := s.awaitDefinitions(ctx, r.relations); err != nil || r.hasNestedQueries || r.hasRowSecurity {
+		return nil, nil, err
+	}
+	if err := s.awaitProduced(ctx, r.relations...); err != nil {
 		return nil, nil, err
 	}
 	if r, err = s.Plan(ctx, r, args); err != nil {

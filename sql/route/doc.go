@@ -15,10 +15,10 @@
 //
 // # What a statement sees
 //
-// Under READ COMMITTED, a query of tables alone in the row executor sees every commit that SQL has acknowledged, and the produced records
-// that have been applied. A query in DuckDB reads a version at or after the durable end of the log when the statement began. A query with a
-// materialized view reads one version at or after the session's Position. With miracledb.read = latest all of them wait for the durable
-// end. EXPLAIN prints the route and the reason for it.
+// Under READ COMMITTED, a query of tables alone in the row executor waits for their acknowledged commits and records. Any other query reads one
+// version at or after the durable end of the log when the statement began. With miracledb.read = session it does not wait for produced records
+// of tables, and reads materialized views at or after the session's Position; with stale it reads them where they are.
+// EXPLAIN prints the route and the reason for it.
 //
 // # A plan and its rows have the same definitions
 //

@@ -240,8 +240,7 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 // acquireVersion acquires the version (the snapshot of all stores at one Position) that a statement must read. It fails if a materialized
 // view that the statement reads has stopped, or has rows on which its query fails.
 //
-// It returns nil if the statement can read the newest rows of tables instead. With miracledb.read = latest, it then first waits until the
-// tables have everything that was durable when the statement began.
+// It returns nil if the statement can read the newest rows of tables instead. It then first waits for their produced records.
 func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	if s.Writes && r.readsViews {
 		if err := s.session.Tx().AwaitPredecessorsDurable(ctx); err != nil {
@@ -296,10 +295,7 @@ func (s *Frame) acquireUnchecked(ctx context.Context, r *Route) (Version, error)
 		return s.acquireCut(ctx, r.readsViews, r.relations...)
 	}
 	if !r.readsViews && !r.readsColumnStore && !r.hasNestedQueries {
-		if s.session.Modes().Latest {
-			return nil, s.awaitTables(ctx, s.o.Log.End())
-		}
-		return nil, nil
+		return nil, s.awaitProduced(ctx, r.relations...)
 	}
 	return s.acquireAtMoment(ctx, r)
 }

@@ -107,6 +107,11 @@ func (s *Frame) sharedSource(r *Route) *source {
 func (s *Frame) acquireAtMoment(ctx context.Context, r *Route) (Version, error) {
 	shared := s.sharedSource(r)
 	if shared == nil || shared.version == nil {
+		if s.session.Modes().Stale && r.readsViews && !r.hasNestedQueries && !s.Writes && !s.holdsNewestRows() {
+			if h, err := s.acquireStale(ctx, r.relations); h != nil || err != nil {
+				return h, err
+			}
+		}
 		return s.acquire(ctx, r.readsViews, r.relations...)
 	}
 	if err := s.checkPinned(shared.version.Value, r.relations); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -47,6 +48,8 @@ type Session interface {
 	Computed(ctx context.Context, rel *catalog.Relation) ([]row.Row, error)
 	// Warn sends the client a warning.
 	Warn(state codes.Code, format string, args ...any)
+	// Announce sends the client a notice at once, if its protocol can.
+	Announce(*errs.Error)
 	exec.ChangeSource
 }
 
@@ -54,7 +57,7 @@ type Session interface {
 type Modes struct {
 	AsOf          string // miracledb.as_of; "" for the present
 	Route         string // miracledb.route
-	Latest        bool   // miracledb.read = latest or independent
+	Latest, Stale bool   // miracledb.read; neither is set for the value session
 	Settings      expr.Settings
 	TempFileLimit limit.Bytes // 0 means no limit
 }
@@ -140,17 +143,12 @@ func (s *Reader) Spill() exec.Spill {
 	return exec.Spill{Space: s.o.Spill, Limit: s.session.Modes().TempFileLimit}
 }
 
-// minReadPosition returns the oldest Position whose snapshot a statement may read. If the statement reads materialized views (withViews),
-// that is normally the newest Position that the session has written or read. Otherwise it is the durable end of the log. The result is never
+// minReadPosition returns the oldest Position whose snapshot a statement may read. That is the durable end of the log, unless the
+// statement reads materialized views (withViews) and its session accepts the newest Position that it has written or read. The result is never
 // older than the current catalog, against which the statement may have been planned.
 func (s *Reader) minReadPosition(withViews bool) log.Position {
 	at := s.seen
-	isLatest := !withViews || s.session.Modes().Latest
-	// A transaction that has locked rows must not see an older state of them, so it reads at the end of the log.
-	if !isLatest {
-		tx := s.session.Tx()
-		isLatest = tx != nil && (s.hasWrittenNewestRows || tx.LocksRows())
-	}
+	isLatest := !withViews || s.session.Modes().Latest || s.holdsNewestRows()
 	if end := s.o.Log.End(); isLatest && at.Less(end) {
 		at = end
 	}
@@ -158,6 +156,25 @@ func (s *Reader) minReadPosition(withViews bool) log.Position {
 		at = p
 	}
 	return at
+}
+
+// holdsNewestRows reports whether the transaction has locked or written rows, of which it must not see an older state.
+func (s *Reader) holdsNewestRows() bool {
+	tx := s.session.Tx()
+	return tx != nil && (s.hasWrittenNewestRows || tx.LocksRows())
+}
+
+// acquireStale returns the newest version that has the views among relations, however old it is. It returns nil if a relation had another
+// definition in that version.
+func (s *Reader) acquireStale(ctx context.Context, relations []*catalog.Relation) (Version, error) {
+	h, err := s.awaitVersion(ctx, log.Position{}, relations...)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(relations, func(rel *catalog.Relation) bool { return h.Value.Catalog.Version(rel.ID) != rel.Version }) {
+		return nil, h.Release()
+	}
+	return h, nil
 }
 
 // awaitVersion waits for a version at or after a Position that includes the views among relations.
@@ -172,7 +189,7 @@ func (d *Stores) awaitVersion(ctx context.Context, at log.Position, relations ..
 // awaitViewsIn waits until the materialized views among relations have reached the Position of the snapshot h. A view is added to a snapshot
 // only when it gets there. The wait is needed when a transaction, or the caller of a function, has acquired h without knowing which views
 // would be read.
-func (d *Stores) awaitViewsIn(ctx context.Context, h Version, relations []*catalog.Relation) error {
+func (s *Reader) awaitViewsIn(ctx context.Context, h Version, relations []*catalog.Relation) error {
 	// A version of the past reads from the snapshots of a later version, Of, so the views must be in that one.
 	if h.Value.Of != nil {
 		h = h.Value.Of
@@ -181,7 +198,8 @@ func (d *Stores) awaitViewsIn(ctx context.Context, h Version, relations []*catal
 	if h.Has(ids...) {
 		return nil
 	}
-	return d.o.AwaitStores(ctx, func(ctx context.Context) error { return h.Await(ctx, ids...) })
+	defer s.announceLongWait(h.Value.At, relations)()
+	return s.o.AwaitStores(ctx, func(ctx context.Context) error { return h.Await(ctx, ids...) })
 }
 
 // awaitTables waits until the tables' heap has applied a Position.
@@ -198,12 +216,25 @@ func (s *Reader) awaitCommits(ctx context.Context, tables ...*catalog.Relation) 
 	return s.o.Sequencer.AwaitAcknowledged(ctx, tables...)
 }
 
+// awaitProduced waits until the heap has the acknowledged records that change the relations, if the session reads the latest state.
+func (s *Reader) awaitProduced(ctx context.Context, relations ...*catalog.Relation) error {
+	if !s.session.Modes().Latest {
+		return nil
+	}
+	if at := s.o.Sequencer.Unapplied(relations); !at.IsZero() {
+		return s.awaitTables(ctx, at)
+	}
+	return nil
+}
+
 // awaitRecent waits for a version at or after minReadPosition.
 func (s *Reader) awaitRecent(ctx context.Context, withViews bool, relations ...*catalog.Relation) (Version, error) {
 	if err := s.session.Tx().AwaitPredecessorsDurable(ctx); err != nil {
 		return nil, err
 	}
-	return s.awaitVersion(ctx, s.minReadPosition(withViews), relations...)
+	at := s.minReadPosition(withViews)
+	defer s.announceLongWait(at, relations)()
+	return s.awaitVersion(ctx, at, relations...)
 }
 
 // acquire is awaitRecent for a version that the session is certain to read.

@@ -74,6 +74,9 @@ func (w *workerTask) Effort() dist.Effort {
 	return w.effort
 }
 
+// Announce does nothing, because the node that runs the query has the client.
+func (w *workerTask) Announce(*errs.Error) {}
+
 func (w *workerTask) Warn(_ codes.Code, format string, args ...any) {
 	w.effort.Warnings = append(w.effort.Warnings, fmt.Sprintf(format, args...))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -20,7 +21,7 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	s, ctx := d.s, d.s.session.Context()
 	shared := s.db.o.Log.Shared()
 	if shared == nil {
-		return nil
+		return d.followOwnKeys(rel)
 	}
 	if t, known := shared.Topic(topic.Name); known && t.ID != rel.Topic {
 		if rel.Options["partitions"] == "" { // this transaction drops it, and its place in the cluster cannot shrink
@@ -45,7 +46,7 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	if rel.Kind != catalog.Table {
 		return nil
 	}
-	rel.Mapping = catalog.CurrentMapping
+	rel.Mapping = s.db.chooseMapping(rel)
 	options, unfit, err := ingest.KeyOptions(ctx, l, t, rel)
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		s.notice(codes.SuccessfulCompletion, "table %q gets %s = '%s', which the records of topic %q follow", rel.Name, name, options[name], t.Name)
@@ -56,6 +57,23 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	if len(options) > 0 {
 		maps.Copy(options, rel.Options)
 		rel.Options = options
+	}
+	return err
+}
+
+// followOwnKeys settles the keys of a table that is declared over records of the server's own log.
+func (d *definer) followOwnKeys(rel *catalog.Relation) error {
+	s := d.s
+	t, hasRecords := s.db.o.Log.TopicByID(rel.Topic)
+	if !hasRecords || !ingest.MaySettleKeys(rel) {
+		return nil
+	}
+	rel.Mapping = s.db.chooseMapping(rel)
+	options, _, err := ingest.KeyOptions(s.session.Context(), s.db.o.Log, t, rel)
+	if options[mapping.KeyFormat] == "binary" {
+		s.notice(codes.SuccessfulCompletion, "table %q gets key_format = 'binary', which the records of topic %q follow", rel.Name, t.Name)
+		rel.Options = maps.Collect(maps.All(rel.Options))
+		rel.Options[mapping.KeyFormat] = "binary"
 	}
 	return err
 }

@@ -40,6 +40,7 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 		return // the view exists, and miracledb_views shows why it has stopped
 	}
 	v := c.Relation
+	s.noteAwaitedPartitions(v)
 	mayReorder := p.AppendOnly && p.Interleaved && !v.Final
 	isKeyedStream := func(r *catalog.Relation) bool { return r.Events != nil }
 	if mayReorder && slices.ContainsFunc(s.snapshot().WithSources(v), isKeyedStream) {

@@ -45,6 +45,22 @@ func (d *definer) changeWatermark(old, next *catalog.Relation) error {
 	return nil
 }
 
+// noteAwaitedPartitions tells the creator of a final view that a partition without records will keep all its windows open.
+func (s *Changer) noteAwaitedPartitions(view *catalog.Relation) {
+	for _, rel := range s.snapshot().WithSources(view) {
+		waits := rel.Kind == catalog.Stream && rel.Options["watermark"] != "" && rel.Options["idle_timeout"] == "" && rel.Mapping >= catalog.ExactSemantics
+		if !view.Final || !waits || rel.Partitions < 2 {
+			continue
+		}
+		notice := errs.SQL(codes.SuccessfulCompletion, "a window of %q closes only when each of the %d partitions of %q has a later event", view.Name, rel.Partitions, rel.Name).
+			WithHint("To go on without a silent partition, set the stream's idle_timeout. Its events may then be late.")
+		if empty := slices.Index(s.stableOffsets(rel), 0); empty >= 0 {
+			notice = notice.WithDetail("Partition %d has had no record.", empty)
+		}
+		s.raise("NOTICE", notice)
+	}
+}
+
 func readsLateRows(view *catalog.Relation, snap *catalog.Snapshot) bool {
 	q, err := ViewQuery(view, snap)
 	return err == nil && plan.ReadsLateRows(q)

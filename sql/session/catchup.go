@@ -3,25 +3,85 @@ package session
 import (
 	"context"
 	"slices"
+	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// catchUpWithin is how long a read waits for a Kafka cluster that does not answer.
+const catchUpWithin = 10 * time.Second
+
 // catchUp makes a statement wait for records that an external Kafka cluster has acknowledged, but that this node has not read yet. It does
 // nothing if the node has its own log.
-//
-// With miracledb.read = latest it waits for the records of all topics, unless the statement is DDL without a query. Otherwise it waits only for
-// the topics of the tables that the statement changes, and of the tables that foreign keys connect with those.
-func (s *Session) catchUp(ctx context.Context, p plan.Statement) error {
-	if s.db.o.Log.Shared() == nil || !p.TakesSnapshot() {
+func (s *Session) catchUp(ctx context.Context, p *prepared) error {
+	if s.db.o.Log.Shared() == nil || !p.plan.TakesSnapshot() {
 		return nil
 	}
-	defines := p.ChangesCatalog() && p.Input() == nil
-	if !defines && s.parsedSettings().Latest {
-		return s.db.o.Sequencer.CatchUp(ctx)
+	defines := p.plan.ChangesCatalog() && p.plan.Input() == nil
+	if !defines && !s.db.o.Standby && s.readsLatest(p) { // A follower's confirmation covers all topics.
+		if err := s.catchUpWithInputs(ctx, p.footprint()); err != nil {
+			return err
+		}
 	}
+	return s.catchUpWithTargets(ctx, p.plan, defines)
+}
+
+// catchUpWithInputs waits for the topics from which the relations that a statement reads are computed.
+func (s *Session) catchUpWithInputs(ctx context.Context, f *footprint) error {
+	var topics []log.TopicID
+	if !f.isOpen {
+		if topics = topicsUnder(s.snapshot(), f.relations); len(topics) == 0 {
+			return nil
+		}
+	}
+	asking, cancel := context.WithTimeout(ctx, catchUpWithin)
+	defer cancel()
+	shared := s.db.o.Log.Shared()
+	err := shared.CatchUp(asking, topics...)
+	if err != nil && asking.Err() == nil {
+		err = shared.CatchUp(asking) // This skips a topic that cannot be read, such as a deleted one, whose relation keeps the rows that it has.
+	}
+	if err != nil && ctx.Err() == nil {
+		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest records: the Kafka cluster does not answer, or is far ahead").
+			WithDetail("%v", err).WithHint("Check /v1/health, or accept older data with SET miracledb.read = session.")
+	}
+	return err
+}
+
+// topicsUnder returns the topics whose records can change the rows of some relations.
+func topicsUnder(snap *catalog.Snapshot, relations []*catalog.Relation) (topics []log.TopicID) {
+	var reached []*catalog.Relation
+	reach := func(rel *catalog.Relation, ok bool) {
+		if ok && !slices.Contains(reached, rel) {
+			reached = append(reached, rel)
+		}
+	}
+	for _, rel := range relations {
+		reach(rel, true)
+	}
+	for i := 0; i < len(reached); i++ {
+		rel := reached[i]
+		if !rel.Topic.IsZero() {
+			topics = append(topics, rel.Topic)
+		}
+		reach(snap.ByID(rel.Of))
+		for _, id := range rel.DependsOn {
+			reach(snap.ByID(id))
+		}
+		for _, fk := range rel.ForeignKeys { // A record of the referenced table may cascade.
+			reach(snap.ByID(fk.Table))
+		}
+	}
+	return topics
+}
+
+// catchUpWithTargets waits for the topics of the tables that a statement changes, and of the tables that foreign keys connect with those.
+func (s *Session) catchUpWithTargets(ctx context.Context, p plan.Statement, defines bool) error {
 	var topics []log.TopicID
 	// add lists the topic of a relation, and reports whether it has added one. DML waits only for tables, and DDL for any relation with a topic.
 	add := func(rel *catalog.Relation) bool {

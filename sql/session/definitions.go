@@ -73,7 +73,7 @@ func (s ddlAdapter) Run(ctx context.Context, text string) error {
 		if err != nil {
 			return err
 		}
-		if _, err := s.runCurrent(ctx, p, nil); err != nil {
+		if _, err := s.runCurrent(ctx, p, nil, undescribed); err != nil {
 			return err
 		}
 	}

@@ -27,6 +27,23 @@ import (
 
 // Execute implements sql.Session. It starts a prepared statement. A statement that returns rows runs until its result is read or closed.
 func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value) (sql.Result, error) {
+	return s.startPrepared(ctx, p, args, described)
+}
+
+// ExecuteOnce implements sql.Session.
+func (s *Session) ExecuteOnce(ctx context.Context, p sql.Prepared, args []row.Value) (sql.Result, error) {
+	return s.startPrepared(ctx, p, args, undescribed)
+}
+
+// description says whether a statement was prepared by an earlier request, whose sender relies on the result columns that it was told.
+type description bool
+
+const (
+	described   description = true
+	undescribed description = false
+)
+
+func (s *Session) startPrepared(ctx context.Context, p sql.Prepared, args []row.Value, d description) (sql.Result, error) {
 	pr, ok := p.(*prepared)
 	if !ok {
 		return nil, errs.New(errs.Internal, "a prepared statement of another kind: %T", p)
@@ -39,13 +56,7 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	}
 	began, role := time.Now(), s.who().Role.OID
 	ctx, done := s.beginActivity(ctx, pr.statement.Text())
-	var r *result
-	err := s.checkNodeMayAnswer(ctx, pr.plan)
-	if err == nil {
-		// Statements that differ only in integer literals may share one plan, which takes those literals as its arguments.
-		run, args := pr.resolveShared(args)
-		r, err = s.runReplanning(ctx, run, args)
-	}
+	r, err := s.runConfirmed(ctx, pr, args, d)
 	if err != nil {
 		err = s.clientError(ctx, err)
 		done()
@@ -74,12 +85,26 @@ func (s *Session) Execute(ctx context.Context, p sql.Prepared, args []row.Value)
 	return r, nil
 }
 
+func (s *Session) runConfirmed(ctx context.Context, p *prepared, args []row.Value, d description) (*result, error) {
+	// Statements that differ only in integer literals may share one plan, which takes those literals as its arguments.
+	p, args = p.resolveShared(args)
+	if d == described && s.needsConfirmation(p) { // Otherwise Prepare has confirmed, as part of the same request.
+		if err := s.db.o.Replication.Confirm(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.checkNodeMayAnswer(p); err != nil {
+		return nil, err
+	}
+	return s.runReplanning(ctx, p, args, d)
+}
+
 // runReplanning runs a statement. It plans and runs it again if a concurrent change of the catalog has invalidated its plan before the
 // statement has changed anything.
-func (s *Session) runReplanning(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
+func (s *Session) runReplanning(ctx context.Context, p *prepared, args []row.Value, d description) (*result, error) {
 	for {
 		catalog, changes := s.db.o.Catalog.Current(), s.changeCount()
-		r, err := s.runCurrent(ctx, p, args)
+		r, err := s.runCurrent(ctx, p, args, d)
 		if !errors.Is(err, route.ErrRedefined) || s.changeCount() != changes || s.db.o.Catalog.Current() == catalog {
 			return r, err
 		}
@@ -99,11 +124,11 @@ func (s *Session) changeCount() int {
 }
 
 // runCurrent runs a statement, and first plans it again if its plan is out of date.
-func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value) (_ *result, err error) {
+func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value, d description) (_ *result, err error) {
 	// A plan.Unbound stands for DDL that could not be planned, but that concurrent DDL may make valid. runDefinition waits for that DDL, and then
 	// plans the statement.
 	if _, unbound := p.plan.(*plan.Unbound); !unbound {
-		if p, err = s.currentPlan(ctx, p); err != nil {
+		if p, err = s.currentPlan(ctx, p, d); err != nil {
 			return nil, err
 		}
 	}
@@ -114,11 +139,11 @@ func (s *Session) runCurrent(ctx context.Context, p *prepared, args []row.Value)
 }
 
 // currentPlan returns p, or a new plan of its statement if the catalog, the role or the relevant settings have changed since p was planned.
-func (s *Session) currentPlan(ctx context.Context, p *prepared) (*prepared, error) {
+func (s *Session) currentPlan(ctx context.Context, p *prepared, d description) (*prepared, error) {
 	if err := s.changer.Refresh(); err != nil || !p.isStale(s) {
 		return p, err
 	}
-	return s.replan(ctx, p)
+	return s.replan(ctx, p, d)
 }
 
 // planToRun returns the plan to execute: p, or its variant with set-returning functions inlined. With an external Kafka cluster as the log, it
@@ -127,11 +152,11 @@ func (s *Session) planToRun(ctx context.Context, p *prepared) (*prepared, error)
 	// A live query sets onPrepare to learn from each function's statements what the function reads. Inlining would hide those statements.
 	if p.inlined != nil && s.routines.onPrepare == nil {
 		p = p.inlined
-		if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
+		if err := s.checkNodeMayAnswer(p); err != nil {
 			return nil, err
 		}
 	}
-	return p, s.catchUp(ctx, p.plan)
+	return p, s.catchUp(ctx, p)
 }
 
 func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*result, error) {
@@ -151,10 +176,10 @@ func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*
 	return s.newFrame().run(ctx, p, args)
 }
 
-// replan plans a statement again. It fails if the result columns have changed, because the client has been told the old ones.
-func (s *Session) replan(ctx context.Context, p *prepared) (*prepared, error) {
+// replan plans a statement again. It fails if the result columns have changed, and the client has been told the old ones.
+func (s *Session) replan(ctx context.Context, p *prepared, d description) (*prepared, error) {
 	fresh, err := s.prepareWith(ctx, p.statement, p.params, p.variables)
-	if err == nil && !sameColumns(fresh.columns, p.columns) {
+	if err == nil && d == described && !sameColumns(fresh.columns, p.columns) {
 		err = errs.SQL(codes.FeatureNotSupported, "cached plan must not change result type")
 	}
 	return fresh, err

@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -24,7 +25,7 @@ import (
 // This file plans statements, decides when a plan is out of date, and keeps a session's named prepared statements, both those of the wire
 // protocol and those of SQL's PREPARE.
 
-// prepared is a checked and planned statement. Sessions share it through the planCache, so it is immutable except for the fields in once.
+// prepared is a checked and planned statement. Sessions share it through the planCache, so it is immutable except for reads and once.
 type prepared struct {
 	statement      *parse.Statement
 	queryID        int64
@@ -44,7 +45,6 @@ type prepared struct {
 	refreshed      int
 	// modifiesInWith is set if the statement has a data-modifying WITH.
 	modifiesInWith bool
-	views          func() []*catalog.Relation // lists the materialized views that the statement reads
 	// variables are the variables of the function or procedure whose body contains the statement, or nil. calls lists the user-defined functions
 	// that the statement calls.
 	variables *routine.Variables
@@ -55,6 +55,8 @@ type prepared struct {
 	// by parameters, and args has the literals' values. shared is nil if the statement has its own plan.
 	shared *prepared
 	args   []row.Value
+
+	reads atomic.Pointer[footprint] // computed on demand
 
 	// once has what is computed when the statement first runs.
 	once struct {
@@ -99,7 +101,7 @@ func (s *Session) Prepare(ctx context.Context, st sql.Statement, types []row.Typ
 	if s.failed && !st.EndsBlock() {
 		return nil, errs.SQL(codes.InFailedSQLTransaction, "current transaction is aborted, commands ignored until end of transaction block")
 	}
-	// In a cluster with miracledb.read = latest, prepareConfirmed calls this function again once the node has caught up.
+	// In a cluster, prepareConfirmed calls this function again once the node has caught up.
 	p, err := s.prepareConfirmed(ctx, func() (*prepared, error) {
 		// A transaction with uncommitted DDL has a catalog of its own, to which Refresh adds the DDL that others have committed meanwhile.
 		if err := s.changer.Refresh(); err != nil {
@@ -184,7 +186,6 @@ func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, param
 	p := &prepared{statement: st, queryID: st.QueryID(), plan: checked, params: params, catalog: o.Catalog, path: path, who: o.As, rowSecurityOff: o.Unfiltered}
 	p.columns, p.modifiesInWith = s.resultColumns(checked), modifiesInWith(checked)
 	p.refreshed = len(s.refreshed)
-	p.views = sync.OnceValue(func() []*catalog.Relation { return viewsIn(checked) })
 	p.variables, p.calls = o.Variables, *o.Calls
 	// The binder sets Used if a literal has depended on the session's settings, and Timed if a definition has a literal such as 'today'.
 	if o.Literals.Used {
@@ -331,7 +332,7 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 		}
 	}
 	if p, values = p.resolveShared(values); p.isStale(s.Session) {
-		fresh, err := s.replan(ctx, p)
+		fresh, err := s.replan(ctx, p, described)
 		if err != nil {
 			return nil, nil, err
 		}

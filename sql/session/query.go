@@ -6,7 +6,9 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/route"
@@ -67,6 +69,13 @@ func (s routeAdapter) Context() context.Context   { return s.statementContext() 
 
 func (s routeAdapter) Warn(state codes.Code, format string, args ...any) {
 	s.warn(state, format, args...)
+}
+
+func (s routeAdapter) Announce(e *errs.Error) {
+	s.notices = append(s.notices, sql.Notice{Severity: "NOTICE", State: string(e.State), Message: e.Message, Hint: e.Hint})
+	if s.onWait != nil && !s.fetching { // During a FETCH, onWait would end it.
+		_ = s.onWait() // A broken connection is noticed when the result is sent.
+	}
 }
 
 func (s routeAdapter) Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -73,26 +72,14 @@ func (s *Session) canRunViewQuery(view *catalog.Relation) bool {
 // notifyOfStaleViews sends a notice if a query reads a materialized view that lacks the transaction's uncommitted changes. It sends at most one
 // notice in a transaction.
 func (s *Session) notifyOfStaleViews(p *prepared) {
-	if s.tx == nil || s.notifiedOfStaleViews || s.tx.Count() == 0 || p.views == nil {
+	if s.tx == nil || s.notifiedOfStaleViews || s.tx.Count() == 0 {
 		return
 	}
-	for _, v := range p.views() {
-		if len(s.appendStaleViews(v, nil)) > 0 {
+	for _, v := range p.footprint().relations {
+		if v.Kind == catalog.MaterializedView && len(s.appendStaleViews(v, nil)) > 0 {
 			s.notifiedOfStaleViews = true
 			s.notice(codes.SuccessfulCompletion, "materialized view %q does not show this transaction's changes until COMMIT or REFRESH MATERIALIZED VIEW", v.Name)
 			return
 		}
 	}
-}
-
-// viewsIn lists the materialized views whose stored rows a statement reads.
-func viewsIn(st plan.Statement) (views []*catalog.Relation) {
-	if in := st.Input(); in != nil {
-		plan.EachNode(in, func(n plan.Node) {
-			if s, ok := n.(*plan.Scan); ok && s.Relation.Kind == catalog.MaterializedView {
-				views = append(views, s.Relation)
-			}
-		})
-	}
-	return views
 }

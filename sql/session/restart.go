@@ -150,7 +150,7 @@ func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Val
 		}
 	}
 	for {
-		current, err := s.currentPlan(ctx, p)
+		current, err := s.currentPlan(ctx, p, undescribed)
 		if err != nil {
 			return nil, err
 		}

@@ -210,7 +210,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 		return s.newFrame().execute(ctx, p, nil)
 	}
 	h.ensureMoment()
-	if err := s.checkNodeMayAnswer(ctx, p.plan); err != nil {
+	if err := s.checkNodeMayAnswer(p); err != nil {
 		return nil, err
 	}
 	outer := s.routines.caller
@@ -219,7 +219,7 @@ func (h *host) start(ctx context.Context, p *prepared, args []row.Value) (r *res
 	// The statement inherits the routine's snapshot through s.routines.caller.
 	s.routines.caller = h
 	defer func() { s.routines.caller = outer }()
-	if r, err = s.runReplanning(ctx, p, args); err != nil {
+	if r, err = s.runReplanning(ctx, p, args, described); err != nil {
 		return nil, err
 	}
 	s.audit(r.tag, p.statement)

@@ -51,7 +51,7 @@ type Session struct {
 	cachedSettings  cachedSettings
 	notices         []sql.Notice
 	closeConnection func(error)  // closes the client's connection; nil if there is none
-	onWait          func() error // onWait is called before a statement waits for further rows of changes(). It may be nil.
+	onWait          func() error // onWait is called when a statement waits for further rows of changes(), or for a view. It may be nil.
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
@@ -177,7 +177,8 @@ func (s *Session) parsedSettings() *cachedSettings {
 		s.cachedSettings.Settings = expr.Settings{Zone: loc, Dates: dates, Style: style}
 		s.cachedSettings.AsOf = s.settings.Value("miracledb.as_of")
 		s.cachedSettings.Route = s.settings.Value("miracledb.route")
-		s.cachedSettings.Latest = s.settings.Value("miracledb.read") != "session"
+		s.cachedSettings.Latest = s.settings.Value("miracledb.read") == "latest"
+		s.cachedSettings.Stale = s.settings.Value("miracledb.read") == "stale"
 		s.cachedSettings.readOnly = s.settings.Value("default_transaction_read_only") == "on"
 		s.cachedSettings.slowThreshold = s.settings.Milliseconds("log_min_duration_statement")
 		s.cachedSettings.statementTimeout = s.settings.Milliseconds("statement_timeout")

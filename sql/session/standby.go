@@ -13,14 +13,13 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
-	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // This file has the rules for sessions in a replicated cluster. A follower, or standby in PostgreSQL's terms, refuses writes with the
-// leader's address. It answers queries from its own copy, which may lag: miracledb.max_age bounds that lag, and with miracledb.read = latest
-// a statement first waits for every write that has been acknowledged.
+// leader's address. It answers queries from its own copy. A statement first waits for every acknowledged write (freshness.go), unless its
+// session accepts older data, whose age miracledb.max_age then bounds.
 
 // Replication connects the sessions of a node with the other copies of its log.
 type Replication interface {
@@ -71,50 +70,21 @@ func (d *Database) needsLeader(state codes.Code, message string) error {
 	return sql.NeedsLeader(state, message, d.o.Replication.Leader().Addresses.PG)
 }
 
-// awaitLatest waits until this node has every write that any member of the cluster has acknowledged, if miracledb.read is set to latest.
-func (s *Session) awaitLatest(ctx context.Context) error {
-	if s.db.o.Replication == nil || !s.parsedSettings().Latest {
-		return nil
-	}
-	return s.db.o.Replication.Confirm(ctx)
-}
-
-// prepareConfirmed plans a statement by calling prepare. In a cluster with miracledb.read = latest, it then waits until this node has all
-// acknowledged writes, and plans again, because those may include DDL. A statement that takes no snapshot, such as SET, skips the wait, so
-// that it works without a leader.
-func (s *Session) prepareConfirmed(ctx context.Context, prepare func() (*prepared, error)) (*prepared, error) {
-	p, err := prepare()
-	if s.db.o.Replication == nil || !s.parsedSettings().Latest || s.hasSnapshot() {
-		return p, err
-	}
-	if err == nil && !p.plan.TakesSnapshot() {
-		return p, err
-	}
-	ctx, done := s.beginActivity(ctx, s.activity().Query)
-	defer done()
-	if err := s.awaitLatest(ctx); err != nil {
-		return nil, s.clientError(ctx, err)
-	}
-	return prepare()
-}
-
 // hasSnapshot reports whether the transaction has taken the one snapshot that all its statements read, as under REPEATABLE READ.
 func (s *Session) hasSnapshot() bool { return s.tx != nil && s.tx.HasSnapshot() }
 
-// checkNodeMayAnswer fails if this cluster member may not run a statement on its own copy of the data. It applies miracledb.read and
+// checkNodeMayAnswer fails if this cluster member may not run a statement on its own copy of the data. It applies
 // miracledb.max_age. On a follower it also refuses SERIALIZABLE, and a transaction whose tables the leader has dropped.
-func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) error {
+func (s *Session) checkNodeMayAnswer(p *prepared) error {
+	st := p.plan
 	if s.db.o.Replication == nil || !st.TakesSnapshot() {
 		return nil
 	}
 	if s.db.o.Standby && !st.ReadOnly() { // A write on a follower needs no check here, because frame.execute refuses it.
 		return nil
 	}
-	// A transaction that has its snapshot already cannot see newer data, so only other statements wait or check the lag.
-	if !s.hasSnapshot() {
-		if err := s.awaitLatest(ctx); err != nil {
-			return err
-		}
+	// The lag does not matter to a transaction that has its snapshot already, nor to a statement that has just waited for all writes.
+	if !s.hasSnapshot() && !s.readsLatest(p) {
 		if err := s.checkAge(); err != nil {
 			return err
 		}
@@ -132,8 +102,7 @@ func (s *Session) checkNodeMayAnswer(ctx context.Context, st plan.Statement) err
 // checkAge fails if this follower's replication lag exceeds the setting miracledb.max_age. Zero means no limit.
 func (s *Session) checkAge() error {
 	most, age := s.settings.Milliseconds("miracledb.max_age"), s.db.age()
-	// With miracledb.read = latest the statement has just waited for all writes, so the lag does not matter.
-	if most == 0 || age <= most || s.parsedSettings().Latest {
+	if most == 0 || age <= most {
 		return nil
 	}
 	e := errs.SQL(codes.CannotConnectNow, "this follower's data is %v old, which is above miracledb.max_age", age.Round(time.Millisecond))

@@ -48,8 +48,8 @@ var postgresText string
 
 // own are the settings that PostgreSQL does not have.
 var own = []*Parameter{
-	{Name: "miracledb.read", Type: "enum", Context: "user", Values: []string{"session", "latest", "independent"}, Default: "session",
-		Category: "MiracleDB", Short: "What a query of views waits for: the session's own writes, or all acknowledged writes. independent means latest."},
+	{Name: "miracledb.read", Type: "enum", Context: "user", Values: []string{"latest", "session", "stale"}, Default: "latest",
+		Category: "MiracleDB", Short: "What a query waits for: all acknowledged writes, what its session has written or read, or nothing of a view that is behind."},
 	{Name: "miracledb.age", Type: "integer", Unit: "ms", Context: "internal", Max: 1<<31 - 1, Default: "0", Category: "MiracleDB",
 		Short: "How long ago this follower last had all commits. 0 on a leader."},
 	{Name: "miracledb.max_age", Type: "integer", Unit: "ms", Context: "user", Max: 1<<31 - 1, Default: strconv.FormatInt(DefaultMaxAge.Milliseconds(), 10),

@@ -104,6 +104,9 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 		if err := in.decode(&in.batches[i]); err != nil {
 			return nil, err
 		}
+		if err := in.seq.settleKeys(ctx, in.batches[i].rel, in.batches[i].rows); err != nil {
+			return nil, err
+		}
 	}
 	switch {
 	case len(in.relations) == 0:
@@ -114,6 +117,17 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 	in.seq.mu.Lock()
 	defer in.seq.mu.Unlock()
 	return in.order(in.request)
+}
+
+// settleKeys fails with errAdmitAgain if the decoded records, which may be nil, have made their table change its key_format.
+func (s *Sequencer) settleKeys(ctx context.Context, table *catalog.Relation, d *ingest.Decoded) error {
+	if d == nil || !d.HasBinaryKey || s.o.SettleKeys == nil {
+		return nil
+	}
+	if err := s.o.SettleKeys(ctx, table); err != nil {
+		return err
+	}
+	return errAdmitAgain
 }
 
 func isTable(r *catalog.Relation) bool { return r.Kind == catalog.Table }
@@ -247,7 +261,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 	s.noteProducedAppend(r, t)
 	// Later commits must wait until this batch is applied, because the applier alone knows the exact effects of the batch.
 	defer s.setBarrier(t.Position)
-	s.mu.producedAt = t.Position
+	s.noteProduced(t.Position)
 	// If no constraint, snapshot or lock is affected, the batch is stored as a whole. Its rows are entered by key only when a transaction
 	// asks for one (unindexed.go).
 	if s.canDeferIndexing(r, changes) {

@@ -43,6 +43,11 @@ func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation,
 	if err != nil {
 		return nil, err
 	}
+	for table, d := range changes {
+		if err := s.settleKeys(ctx, table, d); err != nil {
+			return nil, err
+		}
+	}
 	if !fits {
 		return s.admitLargeTxn(relations, submit)
 	}
@@ -50,7 +55,7 @@ func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation,
 }
 
 // decodeTxn decodes the batches of a Kafka transaction into the row changes of each table among relations. fits is false if the changes are
-// too large to keep in memory, which Options.Spill limits.
+// too large to keep in memory, which Options.Spill limits, and they are then incomplete.
 func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation]*ingest.Decoded, fits bool, _ error) {
 	changes = map[*catalog.Relation]*ingest.Decoded{}
 	room := s.o.Spill
@@ -70,11 +75,12 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 			}
 			// The log leaves out the bytes of a transaction that does not fit in memory.
 			if b.Batch == nil {
-				return nil, false, nil
+				return changes, false, nil
 			}
 			d, err := codec.DecodeWithin(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, room)
 			if errs.Is(err, errs.Limit) {
-				return nil, false, nil
+				all.HasBinaryKey = all.HasBinaryKey || d.HasBinaryKey
+				return changes, false, nil
 			}
 			if err != nil {
 				return nil, false, err
@@ -82,6 +88,7 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 			room -= d.Bytes
 			all.Changes = append(all.Changes, d.Changes...)
 			all.Bytes += d.Bytes
+			all.HasBinaryKey = all.HasBinaryKey || d.HasBinaryKey
 		}
 	}
 	return changes, room >= 0, nil

@@ -74,6 +74,7 @@ func (s *Sequencer) Applied(at log.Position) {
 	defer s.mu.Unlock()
 	s.mu.applied = at
 	s.heapIsBehind.Store(at.Less(s.mu.lastEarlyAck))
+	s.producedIsBehind.Store(at.Less(s.mu.producedAt))
 	s.mu.history.prune(at)
 	s.pruneDepartures()
 	s.forgetPruned()
@@ -190,8 +191,8 @@ func (s *Sequencer) tryEarlyAck(tx *Tx, pos log.Position) bool {
 	for r := range tx.Relations() {
 		if s.o.Catalog.Current().IsReadByView(r.ID) {
 			tx.party.lastViewInputCommit = pos
-			// Other sessions read a materialized view without waiting for this commit. To keep the view fresh, the applier is asked to apply
-			// the commit at once instead of batching it with later ones.
+			// Readers and subscribers of the view will wait for this commit, so the applier is asked to apply it at once instead of batching
+			// it with later ones.
 			s.o.Hurry()
 		}
 	}
@@ -222,6 +223,33 @@ func (s *Sequencer) AwaitAcknowledged(ctx context.Context, tables ...*catalog.Re
 	s.mu.Unlock()
 	// An acknowledged commit is durable, so the wait never needs to go beyond the durable end of the log.
 	return s.o.WaitApplied(ctx, minPosition(at, s.o.Log.End()))
+}
+
+// Unapplied returns the Position that the heap must reach to have every acknowledged record that changes the relations, or zero if it is
+// known to have them. Unlike a commit, a produced record is always acknowledged without waiting for the applier.
+func (s *Sequencer) Unapplied(relations []*catalog.Relation) (at log.Position) {
+	for _, r := range relations {
+		switch r.Kind {
+		case catalog.Table:
+			if s.producedIsBehind.Load() {
+				s.mu.Lock()
+				at = s.limitToWritesOf(relations, s.mu.producedAt)
+				s.mu.Unlock()
+			}
+		case catalog.Stream, catalog.Rejected:
+			return s.o.Log.End()
+		}
+	}
+	if at.IsZero() {
+		return at
+	}
+	return minPosition(at, s.o.Log.End())
+}
+
+// noteProduced records that the append at pos has records for a table. The caller holds mu.
+func (s *Sequencer) noteProduced(pos log.Position) {
+	s.mu.producedAt = pos
+	s.producedIsBehind.Store(true)
 }
 
 func minPosition(a, b log.Position) log.Position {

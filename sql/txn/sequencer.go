@@ -63,6 +63,8 @@ type Options struct {
 	// OrderStream installs Sequencer.Admit as the admission hook of a stream's topic, so that produced batches pass through the Sequencer.
 	// It then waits until the batches that were appended without the hook are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
+	// SettleKeys, if set, redefines a table before a batch with ingest.Decoded.HasBinaryKey is admitted.
+	SettleKeys func(context.Context, *catalog.Relation) error
 	// ProducerTimeout is how long a produced batch waits for an idle transaction that blocks the table's producers (producers.go), or for
 	// the applier to catch up. The default is five seconds.
 	ProducerTimeout time.Duration
@@ -83,7 +85,9 @@ type Sequencer struct {
 	// heapIsBehind is set while some acknowledged commit may not be applied yet, that is, until the applier reaches mu.lastEarlyAck. Queries
 	// check it without the mutex.
 	heapIsBehind atomic.Bool
-	mu           struct {
+	// producedIsBehind is the same for mu.producedAt.
+	producedIsBehind atomic.Bool
+	mu               struct {
 		sync.Mutex
 		locks            lockTable
 		pending          resourceMap[*pendingRow]             // rows appended and not yet applied

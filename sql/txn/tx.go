@@ -445,7 +445,7 @@ func (tx *Tx) setRowsPending(changes []ingest.RecordChange, t *log.Ticket) {
 	default:
 		s.noteUntrackedWrite(rel.ID, t.Position)
 		// SQL can write raw records to any topic, so the write counts as a record produced into a table.
-		s.mu.producedAt = t.Position
+		s.noteProduced(t.Position)
 	}
 }
 

@@ -41,12 +41,16 @@ type Status struct {
 	// valid only if Closing is set.
 	Watermark, Late int64
 	Closing         bool
-	// Lateness warns of many late rows, and of a watermark that is held back.
+	// Lateness warns of many late rows, and of a watermark that does not move.
 	Lateness []Warning
 }
 
 // Warning is a finding about a view, with what to do about it.
-type Warning struct{ Text, Hint string }
+type Warning struct {
+	Text, Hint string
+	// Alarm is the time from which the finding, if it lasts, is an alarm.
+	Alarm time.Time
+}
 
 // Usage is the time that a materialized view or one of its operators takes.
 type Usage struct {

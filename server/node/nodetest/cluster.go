@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/maintain"
 )
@@ -59,7 +59,7 @@ func StartCluster(t testing.TB, o ClusterOptions) *Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Cluster{options: o, dir: t.TempDir(), network: network, subnet: newSubnet()}
+	c := &Cluster{options: o, dir: t.TempDir(), network: network, subnet: seeded.Subnet()}
 	t.Cleanup(func() { c.end(t) })
 	c.Add(t, false).Await(t)
 	for range cmp.Or(o.Voters, 3) - 1 {
@@ -99,13 +99,11 @@ func (c *Cluster) Move(t testing.TB) {
 	t.Helper()
 	old := c.Members
 	killAll(t, old)
-	c.Members, c.subnet = nil, newSubnet()
+	c.Members, c.subnet = nil, seeded.Subnet()
 	for _, m := range old {
 		c.Add(t, m.spec.Follow)
 	}
 }
-
-func newSubnet() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(250), rand.IntN(256)) }
 
 // newMember returns a member free ports of a host.
 func newMember(t testing.TB, s memberSpec, host string) *Member {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 )
@@ -99,9 +99,9 @@ func flush(n *node.Node) {
 	}
 	<-n.Ready()
 	for {
-		time.Sleep(rand.N(longestPause))
+		time.Sleep(time.Duration(seeded.For("flushes").Int64N(int64(longestPause))))
 		var err error
-		switch rand.IntN(3) {
+		switch seeded.For("flushes").IntN(3) {
 		case 0:
 			err = n.Tables.Flush()
 		case 1:

@@ -16,6 +16,7 @@ import (
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
+	"github.com/miracledb/miracledb/internal/testenv/seeded"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -48,7 +49,7 @@ func StartSharded(t testing.TB, shards ...string) *Sharded {
 
 // NewSharded returns a database without nodes. Its name is new, because a consumer group outlasts members that were killed.
 func NewSharded(t testing.TB, kafka *kafkatest.Cluster) *Sharded {
-	c := &Sharded{Kafka: kafka, Name: "db-" + strings.ToLower(rand.Text()[:8]), dir: t.TempDir(), subnet: newSubnet()}
+	c := &Sharded{Kafka: kafka, Name: "db-" + strings.ToLower(rand.Text()[:8]), dir: t.TempDir(), subnet: seeded.Subnet()}
 	t.Cleanup(func() { killAll(t, c.Nodes) })
 	return c
 }
@@ -81,7 +82,7 @@ func (c *Sharded) AddOn(t testing.TB, shard, data string) *Member {
 // StartRestored serves the restored backups of shards 1 to n together, and waits until each sees the others.
 func StartRestored(t testing.TB, dirs ...string) (nodes []*Member) {
 	t.Helper()
-	subnet, messages := newSubnet(), t.TempDir()
+	subnet, messages := seeded.Subnet(), t.TempDir()
 	var addresses []string
 	for i, dir := range dirs {
 		s := memberSpec{Data: dir, Messages: filepath.Join(messages, fmt.Sprint(i)), Follow: true, Shard: log.ShardOf(int32(i), int32(len(dirs)))}

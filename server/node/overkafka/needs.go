@@ -57,7 +57,16 @@ func (k *overKafka) needs(ctx context.Context, p external.Produced) (need log.Ne
 			}
 		}
 	}
-	need.Marks = k.markKeys(rel, p.Batches)
+	marks, isBinary := k.markKeys(rel, p.Batches)
+	if isBinary {
+		return after(func() {
+			if err := k.Term().Database.SettleKeys(ctx, rel); err != nil && ctx.Err() == nil {
+				k.Logger.Warn("records wait for their table's key_format", "topic", rel.TopicName, "error", err)
+				clock.Sleep(ctx, schemaPause)
+			}
+		})
+	}
+	need.Marks = marks
 	return need
 }
 
@@ -72,22 +81,24 @@ func after(f func()) log.Need {
 }
 
 // markKeys returns facts about how the Kafka keys of a table's records relate to its rows. They decide later whether compaction is harmless.
-func (k *overKafka) markKeys(rel *catalog.Relation, batches []log.PartitionBatch) log.Marks {
+// isBinary says that the table must settle its keys first.
+func (k *overKafka) markKeys(rel *catalog.Relation, batches []log.PartitionBatch) (marks log.Marks, isBinary bool) {
 	if rel.Kind != catalog.Table {
-		return nil
+		return nil, false
 	}
 	if k.keyCodec == nil || k.keyCodec.Relation != rel {
 		var err error
 		if k.keyCodec, err = ingest.New(rel, nil, k.Schemas); err != nil {
-			return nil // its records are rejected
+			return nil, false // its records are rejected
 		}
 	}
 	t, _ := k.Log.TopicByID(rel.Topic)
-	marks := log.Marks{}
+	marks = log.Marks{}
 	for _, b := range batches {
 		k.keyCodec.MarkKeys(marks, b, t.Partitions)
+		isBinary = isBinary || k.keyCodec.SawBinaryKey()
 	}
-	return marks
+	return marks, isBinary
 }
 
 // unknownSchemas returns the ids that records name, and that a registry may have although the log does not.

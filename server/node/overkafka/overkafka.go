@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/registry"
@@ -52,8 +53,9 @@ type Options struct {
 	Version string
 	// Clock is nil for the machine's.
 	Clock clock.Clock
-	// TailBytes is that of external.Options.
-	TailBytes limit.Bytes
+	// TailBytes and WhileBehind are those of external.Options.
+	TailBytes   limit.Bytes
+	WhileBehind func(now time.Time) (topic string, batch []byte)
 
 	// AcceptsLoss reports whether the operator lets this start go on with what is left.
 	AcceptsLoss func() bool
@@ -193,7 +195,7 @@ func (k *overKafka) logOptions() (external.Options, error) {
 	options.Brokers, options.Fatal, options.Warn = k.Brokers, k.Fatal, func(text string) { k.Logger.Warn(text) }
 	options.Dir, options.Shard = k.Dir.Join(indexFolder), k.Shard
 	options.CopiesSchemas, options.Clock = k.Registry.URL != "", k.Clock
-	options.TailBytes = k.TailBytes
+	options.TailBytes, options.WhileBehind = k.TailBytes, k.WhileBehind
 	return options, err
 }
 

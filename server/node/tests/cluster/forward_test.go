@@ -131,9 +131,9 @@ func TestFollowerTakesWrites(t *testing.T) {
 	// Without a leader, a superuser still reads.
 	fixture.AwaitStatus(t, follower.HTTP, "/readyz", http.StatusServiceUnavailable)
 	wantParts(t, ask("POST /registry/subjects/s/versions", `{"schema": "\"int\""}`), "503 ", "was not run")
-	wantParts(t, ask("POST /v1/query", `{"sql": "SET miracledb.max_age = 0; SELECT sum(n) FROM t"}`), `"sum":"3"`)
-	nodetest.Refused(t, follower.Connect(t), "TABLE t", "57P03")
-	nodetest.Expect(t, follower.Connect(t), "SET miracledb.max_age = 0; SELECT sum(n) FROM t", "3")
+	wantParts(t, ask("POST /v1/query", `{"sql": "SET miracledb.read = session; SET miracledb.max_age = 0; SELECT sum(n) FROM t"}`), `"sum":"3"`)
+	nodetest.Refused(t, follower.Connect(t), "SET miracledb.read = session; TABLE t", "57P03")
+	nodetest.Expect(t, follower.Connect(t), "SET miracledb.read = session; SET miracledb.max_age = 0; SELECT sum(n) FROM t", "3")
 	_, err := pgx.Connect(t.Context(), follower.DSN()+"&user=plain")
 	wantParts(t, fixture.StateOfError(err), "57P03")
 	leader.Signal(syscall.SIGCONT)

@@ -152,7 +152,7 @@ func TestMemberComputesANewView(t *testing.T) {
 	nodetest.Exec(t, p.conn, "CREATE MATERIALIZED VIEW m AS SELECT id FROM t")
 	at := p.cut()
 	sameDigests(t, p.Runner, p.shadow.runner, at)
-	sameChanges(t, seeded(1), p.Bus, p.shadow.bus, p.relation("m"), log.Position{}, at)
+	sameChanges(t, withSeed(1), p.Bus, p.shadow.bus, p.relation("m"), log.Position{}, at)
 
 	nodetest.Exec(t, p.conn, "INSERT INTO t SELECT generate_series(101, 100100)") // too many for a trial before the backfill
 	nodetest.Refused(t, p.conn, "CREATE MATERIALIZED VIEW failing AS SELECT 1 / (id - 1) FROM t", "22012")

@@ -170,4 +170,4 @@ func (s *shadow) takeFolder(t *testing.T, from vfs.FS, folder string) {
 	fixture.MustSucceed(t, err)
 }
 
-func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
+func withSeed(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }

@@ -146,6 +146,7 @@ func TestAgeOfAFollower(t *testing.T) {
 	nodetest.Exec(t, dump, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE t")
 	f.CutOff.Store(true)
 	fixture.AwaitStatus(t, f.HTTP, "/readyz", http.StatusServiceUnavailable)
+	nodetest.Exec(t, c, "SET miracledb.read = session")
 	nodetest.Refused(t, c, "TABLE t", "57P03")
 	nodetest.Expect(t, dump, "TABLE t", "1")
 	nodetest.Exec(t, c, "SHOW miracledb.age", "SET miracledb.max_age = 0")

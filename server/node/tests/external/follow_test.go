@@ -156,6 +156,7 @@ func TestFollowerOverKafkaAges(t *testing.T) {
 		t.Errorf("/readyz answers %d", status)
 	}
 	c := f.Connect(t)
+	nodetest.Exec(t, c, "SET miracledb.read = session")
 	nodetest.Refused(t, c, "SELECT sum(n) FROM e", "57P03")
 	nodetest.Expect(t, c, "SET miracledb.max_age = 0; SELECT sum(n) FROM e", "1")
 	w.start()

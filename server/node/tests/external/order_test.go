@@ -135,12 +135,12 @@ func TestBacklogIsMergedByTime(t *testing.T) {
 		"CREATE MATERIALIZED VIEW w WITH (emit = 'on_window_close') AS SELECT time_bucket('10 seconds', ts) AS at, count(*) AS n FROM e GROUP BY 1")
 	s.Stop(t)
 	began := time.Now().Add(-time.Hour).Truncate(time.Minute)
-	for i := range 64 {
+	for i := range 68 {
 		at := began.Add(time.Duration(i) * time.Second)
 		s.kafka.Send(&kgo.Record{Topic: "e", Partition: int32(i % 4), Timestamp: at, Value: fmt.Appendf(nil, `{"ts":%q}`, at.Format(time.RFC3339))})
 	}
 	s.start()
-	nodetest.Eventually(t, s.sql, "SELECT count(*), sum(n) FROM w", "6|60") // the last window waits until the slowest partition is idle
+	nodetest.Eventually(t, s.sql, "SELECT count(*), sum(n) FROM w", "6|60")
 }
 
 // Children that were produced after their parents are taken, live and from a backlog whose timestamps say the opposite.

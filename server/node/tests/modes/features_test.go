@@ -50,9 +50,11 @@ var features = []feature{
 		x.write(createTable, "CREATE MATERIALIZED VIEW @_count AS SELECT count(*) FROM @",
 			"CREATE MATERIALIZED VIEW @_slow AS SELECT count(*) FROM @ a JOIN @ b ON a.id + b.id < 4", "INSERT INTO @ SELECT generate_series(1, 2000)",
 			"DELETE FROM @ WHERE id = 2")
-		x.expect("1999", "SET LOCAL miracledb.read = independent; TABLE @_count")
+		x.expect("1999", "TABLE @_count")
 		x.expect("1999|1", "SELECT * FROM @_count, @_slow")
 	}},
+	{name: "reads of other connections", run: readsOfOtherConnections},
+	{name: "binary keys", run: binaryKeys},
 	{name: "sequences", run: func(x *trial) {
 		x.write("CREATE TABLE @ (id serial PRIMARY KEY)", "INSERT INTO @ DEFAULT VALUES", "INSERT INTO @ DEFAULT VALUES")
 		x.expect("1\n2", "SELECT id FROM @ ORDER BY id")

@@ -109,13 +109,13 @@ func (x *trial) expand(text string) string {
 	return strings.NewReplacer("@", x.name, shardedByK, x.sharding).Replace(text)
 }
 
-// query runs statements in a new session that sees all acknowledged writes, and returns their rows.
+// query runs statements in a new session, and returns their rows.
 func (x *trial) query(p *nodetest.Process, statements ...string) (rows string) {
 	if x.err != nil {
 		return ""
 	}
 	c := p.Connect(x.t)
-	for _, statement := range append([]string{fixture.ReadsLatest}, statements...) {
+	for _, statement := range statements {
 		if rows, x.err = nodetest.TextErr(x.t.Context(), c, x.expand(statement)); x.err != nil {
 			x.err = fmt.Errorf("%s: %w", statement, x.err)
 			break

@@ -3,6 +3,7 @@ package modes_test
 import (
 	"fmt"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -64,10 +65,31 @@ func sendEvents(t *testing.T, client *kgo.Client, topic string, partition int, m
 	}
 }
 
+// The writer is frozen for longer than the stream's timeout and watermark together, while Kafka takes the producer's events.
+func TestAFrozenWriterOverKafkaIsNoSilence(t *testing.T) {
+	brokers := kafkatest.Borrow(t).Brokers
+	p := nodetest.StartProcess(t, filepath.Join(t.TempDir(), "data"), brokers...)
+	c, client := p.Connect(t), fixture.NewKafkaClient(t, brokers[0], kgo.UnknownTopicRetries(-1))
+	nodetest.Exec(t, c, "CREATE TABLE frozen (ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '0 s', idle_timeout = '5 s')",
+		fmt.Sprintf(fixture.CreateFinal, "seconds", "SELECT window_start, count(*) n FROM tumble(frozen, ts, '1 s') GROUP BY 1"))
+	send := func(second int) {
+		fixture.Send(t, client, &kgo.Record{Topic: "frozen", Value: fmt.Appendf(nil, `{"ts": "2026-01-01T10:00:%02dZ"}`, second)})
+	}
+	send(0)
+	nodetest.Expect(t, c, "SELECT count(*) FROM frozen", "1")
+	fixture.MustSucceed(t, syscall.Kill(p.Pid(), syscall.SIGSTOP))
+	for second := 1; second < 8; second++ {
+		send(second)
+		time.Sleep(time.Second)
+	}
+	fixture.MustSucceed(t, syscall.Kill(p.Pid(), syscall.SIGCONT))
+	nodetest.Eventually(t, c, "SELECT sum(n) FROM seconds", "8")
+}
+
 // Partition 1 is behind partition 0 in each stream: with an open transaction, without records, and with old records. Views from before those
 // events, from after them, and from after the failover count all events.
 func TestPartitionsHoldTheWatermarkThroughAFailover(t *testing.T) {
-	streams := map[string]string{"committing": "", "unloaded": ", idle_timeout = '1 day'", "skewed": ", idle_timeout = '1 day'"}
+	streams := map[string]string{"committing": "", "unloaded": "", "skewed": ", idle_timeout = '1 day'"}
 	for mode, deploy := range failovers {
 		t.Run(mode, func(t *testing.T) {
 			d := deploy(t)
@@ -98,7 +120,7 @@ func TestPartitionsHoldTheWatermarkThroughAFailover(t *testing.T) {
 			d.kill()
 			c = d.connect()
 			createViews("_third")
-			time.Sleep(4 * time.Second) // This is longer than the default timeout of a partition.
+			time.Sleep(4 * time.Second)
 			fixture.MustSucceed(t, slow.EndTransaction(t.Context(), kgo.TryCommit))
 			sendEvents(t, plain, "unloaded", 1, 0, 1, 2)
 			sendEvents(t, plain, "skewed", 1, 1, 2)

@@ -49,11 +49,13 @@ func TestWatermarksOfPartitions(t *testing.T) {
 	nodetest.Expect(t, c, counts, "3 3|0")
 	s.Stop(t)
 	s, c = fixture.StartAt(t, dir, now)
-	now.Advance(4 * time.Second)
-	nodetest.Eventually(t, c, counts, "3 3 3|0")
-
 	now.Advance(time.Minute)
-	nodetest.Exec(t, c, fixture.ReadsLatest, "INSERT INTO s VALUES (0, "+fixture.Timestamptz(newYear.Add(250*time.Second))+")")
+	nodetest.Exec(t, c, "INSERT INTO s VALUES (0, "+fixture.Timestamptz(newYear.Add(250*time.Second))+")")
+	nodetest.Expect(t, c, counts, "3 3|0")
+	produce = eventProducer(t, s.Kafka)
+	for p := range 3 {
+		produce("s", int32(p), 250)
+	}
 	nodetest.Expect(t, c, counts, "3 3 3 1|0")
 
 	topic, _ := s.Log.Topic("s")
@@ -65,15 +67,15 @@ func TestWatermarksOfPartitions(t *testing.T) {
 		produce("s", int32(p), 310)
 	}
 	produce("s", 3, 251, 310)
-	nodetest.Expect(t, c, counts, "3 3 3 1 2|0")
+	nodetest.Expect(t, c, counts, "3 3 3 1 5|0")
 
 	now.Advance(time.Hour) // the last window waits for a row, unless the stream has an idle timeout
 	nodetest.Exec(t, c, "CREATE TABLE other ()")
-	nodetest.Expect(t, c, counts, "3 3 3 1 2|0")
+	nodetest.Expect(t, c, counts, "3 3 3 1 5|0")
 	nodetest.Exec(t, c, "ALTER TABLE s SET (idle_timeout = '2 h')")
-	nodetest.Expect(t, c, counts, "3 3 3 1 2|0")
+	nodetest.Expect(t, c, counts, "3 3 3 1 5|0")
 	now.Advance(time.Hour)
-	nodetest.Eventually(t, c, counts, "3 3 3 1 2 4|0")
+	nodetest.Eventually(t, c, counts, "3 3 3 1 5 4|0")
 }
 
 func TestTheBoundOnFutureEvents(t *testing.T) {
@@ -82,7 +84,7 @@ func TestTheBoundOnFutureEvents(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '10 s', max_future = '5 min')",
 		fmt.Sprintf(fixture.CreateFinal, "closed", fixture.ByMinutes), "INSERT INTO s VALUES (now() + interval '2 h')", "INSERT INTO s VALUES (now())", "TABLE closed")
 	nodetest.Expect(t, c, "SELECT late_rows FROM miracledb_views", "0")
-	nodetest.Exec(t, c, "ALTER TABLE s RESET (max_future)", "INSERT INTO s VALUES (now() + interval '2 h')", "INSERT INTO s VALUES (now())", "TABLE closed")
+	nodetest.Exec(t, c, "ALTER TABLE s SET (max_future = '1 day')", "INSERT INTO s VALUES (now() + interval '2 h')", "INSERT INTO s VALUES (now())", "TABLE closed")
 	nodetest.Expect(t, c, "SELECT late_rows FROM miracledb_views", "1")
 	wantStates(t, c, map[string]string{
 		"ALTER TABLE s SET (max_future = '-1 s')":                                  "22023",

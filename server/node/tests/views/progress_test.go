@@ -223,7 +223,7 @@ func TestAFailedEventOfASelfJoinIsAGap(t *testing.T) {
 }
 
 func TestAReplacementUndoesAWrongClock(t *testing.T) {
-	p := startPipeline(t, "idle_timeout = '2 s'")
+	p := startPipeline(t, "idle_timeout = '2 s', max_future = '1 day'")
 	define := func(mark string) {
 		const minutes = "SELECT window_start, count(*) n FROM tumble(%s, ts, '1 min') WHERE k <> %s GROUP BY 1"
 		p.exec("CREATE OR REPLACE MATERIALIZED VIEW clean AS SELECT * FROM s WHERE k <> "+mark,

@@ -119,7 +119,7 @@ func TestOpenTransactionsHoldTheWatermark(t *testing.T) {
 			p.now.Advance(6 * time.Minute)
 			p.exec("CREATE TABLE other ()")
 			p.expect("closed", "|")
-			p.expectAlarm("closed", `the watermark of "s" has been held back for 6m0s by an open transaction`)
+			p.expectAlarm("closed", `the watermark of "s" is held back by an open transaction`)
 			endSecond(true)
 			p.expect("closed", "|")
 			endThird(false)
@@ -133,14 +133,14 @@ func TestALowerTimeoutReleasesASilentPartition(t *testing.T) {
 	p := startPipeline(t, "partitions = 2, idle_timeout = '1000 days'")
 	p.count("closed", "s")
 	p.produce("s", 0, 10, 70, 200)
-	p.exec("ALTER TABLE s RESET (idle_timeout)")
+	p.exec("ALTER TABLE s SET (idle_timeout = '3 s')")
 	p.now.Advance(5 * time.Second)
 	p.produce("s", 0, 201)
 	nodetest.Expect(t, p.c, "SELECT count(*) FROM closed", "2")
 }
 
 func TestAStopIsNoSilence(t *testing.T) {
-	p := startPipeline(t, "partitions = 3")
+	p := startPipeline(t, "partitions = 3, idle_timeout = '3 s'")
 	p.exec("CREATE TABLE r (LIKE s) WITH (append_only, event_time = 'ts', watermark = '5 s', idle_timeout = '1 min')")
 	p.count("skewed", "s")
 	p.count("idle", "r")
@@ -157,12 +157,12 @@ func TestAStopIsNoSilence(t *testing.T) {
 	p.expect("idle", "2|0")
 
 	p.now.Advance(time.Minute) // this is silence, and a stop does not undo it
-	p.expect("skewed", "3 1|0")
+	p.expect("skewed", "3 1 1|0")
 	p.expect("idle", "2 1|0")
 	p.stopFor(time.Hour)
-	p.produce("s", 0, 300)
+	p.produce("s", 0, 300, 370)
 	p.now.Advance(4 * time.Second)
-	p.expect("skewed", "3 1 1|0")
+	p.expect("skewed", "3 1 1 1|0")
 }
 
 func TestALockIsNoSilence(t *testing.T) {
@@ -210,7 +210,7 @@ func TestNewViewsBeginAtEachPartitionsProgress(t *testing.T) {
 }
 
 func TestALatePartitionHoldsTheWatermarkAndRaisesAnAlarm(t *testing.T) {
-	p := startPipeline(t, "partitions = 2")
+	p := startPipeline(t, "partitions = 2, idle_timeout = '3 s'")
 	p.count("closed", "s")
 	p.produce("s", 0, 10, 70)
 	p.now.Advance(4 * time.Second)
@@ -224,12 +224,45 @@ func TestALatePartitionHoldsTheWatermarkAndRaisesAnAlarm(t *testing.T) {
 	p.expect("closed", "1 2|10")
 	p.expectAlarm("closed", `10 of the last 12 events in partition 1 of "s" were late`)
 	p.now.Advance(10 * time.Minute)
-	p.produce("s", 1, 140)
+	p.produce("s", 1, 1000)
 	p.expectAlarm("closed", "")
 }
 
+func TestEventsAheadOfTheClockCloseNoWindow(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.count("closed", "s")
+	now := p.present()
+	p.produce("s", 0, now+90, now+2*3600)
+	p.expectAlarm("closed", `2 of the last 2 events in partition 0 of "s" were more than max_future ahead`)
+	p.produce("s", 0, now-200, now-190, now-100, now+59)
+	p.expect("closed", "2 1|0")
+	p.expectAlarm("closed", "")
+}
+
+func TestWindowsWaitForASilentPartition(t *testing.T) {
+	p := startPipeline(t, "partitions = 3")
+	p.produce("s", 0, 10, 70, 200)
+	p.count("closed", "s")
+	p.produce("s", 2, 10, 200)
+	p.insert(1, 300)
+	const finding = `the watermark of "s" is held back by partition 1`
+	nodetest.Eventually(t, p.c, "SELECT watermark_warning LIKE '"+finding+"%idle_timeout%' FROM miracledb_views", "t")
+	p.expectAlarm("closed", "")
+	p.now.Advance(time.Hour)
+	p.expectAlarm("closed", finding)
+	p.stopFor(time.Hour)
+	p.produce("s", 1, 20, 130)
+	p.expect("closed", "3 1|0")
+	p.produce("s", 0, 300)
+	p.produce("s", 1, 300)
+	p.produce("s", 2, 300)
+	p.now.Advance(time.Hour)
+	p.expectAlarm("closed", "")
+	p.s.CheckReplay(t)
+}
+
 func TestOneWrongClock(t *testing.T) {
-	p := startPipeline(t, "partitions = 2")
+	p := startPipeline(t, "partitions = 2, idle_timeout = '3 s', max_future = '1 day'")
 	p.count("closed", "s")
 	now := p.present()
 	p.produce("s", 0, now+9*3600)
@@ -253,15 +286,13 @@ func TestOneWrongClock(t *testing.T) {
 	p.expect("closed", "4 3|0")
 }
 
-func TestABacklogIsLoadedWholeUnderALongTimeout(t *testing.T) {
+func TestABacklogIsLoadedWhole(t *testing.T) {
 	p := startPipeline(t, "partitions = 3")
 	p.count("closed", "s")
-	p.exec("ALTER TABLE s SET (idle_timeout = '1 day')")
 	for partition := range int32(3) {
 		p.produce("s", partition, 10, 70, 130)
 		p.now.Advance(time.Hour)
 	}
-	p.exec("ALTER TABLE s RESET (idle_timeout)")
 	p.expect("closed", "3 3|0")
 }
 
@@ -302,6 +333,6 @@ func TestANewViewWaitsForPartitionsOfUnknownProgress(t *testing.T) {
 	p.exec("ALTER TABLE r SET (watermark = '5 s')")
 	p.count("closed", "r")
 	p.produce("r", 1, 2, 70, 200)
-	p.now.Advance(4 * time.Second)
+	p.produce("r", 0, 201)
 	p.expect("closed", "3 1|0")
 }

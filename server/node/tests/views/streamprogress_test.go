@@ -25,7 +25,7 @@ func TestANewViewKnowsTheOpenTransactions(t *testing.T) {
 			p.now.Advance(time.Minute)
 			p.produce("s", 0, 130)
 			end(true)
-			p.now.Advance(time.Minute)
+			p.produce("s", partitions-1, 131)
 			p.expect("replaced", "2 1|0")
 			p.expect("created", "2 1|0")
 			nodetest.Eventually(t, p.c, "SELECT count(*) FROM ordered", "3")
@@ -46,7 +46,7 @@ func TestANewViewWaitsForAPartitionWithoutRecords(t *testing.T) {
 }
 
 func TestANewViewDisregardsAWrongClockAsItsStreamHas(t *testing.T) {
-	p := startPipeline(t, "partitions = 2")
+	p := startPipeline(t, "partitions = 2, idle_timeout = '3 s', max_future = '1 day'")
 	now := p.present()
 	p.produce("s", 0, now+9*3600)
 	p.produce("s", 0, now)
@@ -60,7 +60,7 @@ func TestEventsBeforeTheWatermarkOptionMoveANewView(t *testing.T) {
 	p := startPipeline(t, "partitions = 2")
 	p.exec("ALTER TABLE s RESET (watermark)")
 	p.produce("s", 0, 1, 70)
-	p.exec("ALTER TABLE s SET (watermark = '5 s')")
+	p.exec("ALTER TABLE s SET (watermark = '5 s', idle_timeout = '3 s')")
 	p.count("closed", "s")
 	p.now.Advance(4 * time.Second) // The view waits for partition 1 until its timeout.
 	p.expect("closed", "1|0")
