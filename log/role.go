@@ -58,9 +58,15 @@ func ClusterLevel(members []Member) int {
 // LevelOf returns the ClusterLevel of a log's members.
 func LevelOf(l Log) int { return ClusterLevel(l.Members()) }
 
-// HasOlderMembers reports whether a member of a log's cluster runs a release whose format level is below LevelChecked. It is false for a
-// log without members.
-func HasOlderMembers(l Log) bool { return LevelOf(l) < LevelChecked }
+// CheckNeighbor fails if another member of a cluster runs a release that is too old to work beside this one. A release reads and writes
+// what the one before it does, and no more. Errors: Unsupported.
+func CheckNeighbor(self, other Member) error {
+	if other.Level >= self.Level-1 {
+		return nil
+	}
+	return errs.New(errs.Unsupported, "the member at %s runs %s, which is too old for a rolling upgrade to %s", other.Addresses.Cluster, other.Version, self.Version).
+		WithHint("Stop all members, and start them with the new program.")
+}
 
 // Role is a node's role in one Raft term.
 type Role struct {

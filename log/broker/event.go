@@ -28,7 +28,7 @@ const (
 	eventForgotten  eventKind = 6
 	eventTimed      eventKind = 7
 	eventHold       eventKind = 8
-	eventEvicted    eventKind = 9 // written only once all members support log.LevelChecked
+	eventEvicted    eventKind = 9
 )
 
 // producerIDsAllocated is the event that reserves all producer ids below its value. Unlike other events, it is stored in the journal under its own

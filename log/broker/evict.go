@@ -43,12 +43,8 @@ func (v txnsEvicted) apply(s *state) {
 	}
 }
 
-// evictTxns returns the event that makes room for a new transactional id, by forgetting the ids that have been idle longest. level is the
-// newest format that all members can read (log.ClusterLevel). Errors: Limit.
-func (s *state) evictTxns(level int) (event, error) {
-	if level < log.LevelChecked {
-		return nil, errs.New(errs.Limit, "the limit of %d transactional ids is reached, and idle ids are kept until all members are upgraded", len(s.txns))
-	}
+// evictTxns returns the event that makes room for a new transactional id, by forgetting the ids that have been idle longest. Errors: Limit.
+func (s *state) evictTxns() (event, error) {
 	idle := make([]*txn, 0, len(s.txns))
 	for _, t := range s.txns {
 		if t.status != log.TxnOngoing {

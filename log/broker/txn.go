@@ -48,7 +48,6 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 		return log.NoProducer, errs.New(errs.Invalid, "a transactional id must have 1 to %d bytes", maxTxnID)
 	}
 	fresh := int64(-1) // a new producer id, which is allocated only after an attempt has asked for one
-	level := log.ClusterLevel(b.Members())
 	for {
 		_, err = b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 			next = log.NoProducer
@@ -86,7 +85,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 			}
 			events := []event{txnChanged{h}}
 			if t == nil && len(s.txns) >= b.opts.txnIDs {
-				evicted, err := s.evictTxns(level)
+				evicted, err := s.evictTxns()
 				if err != nil {
 					return nil, nil, err
 				}

@@ -20,12 +20,7 @@ func (s *Server) alterConfigs(ctx context.Context, r *request, q *kmsg.AlterConf
 		want := &q.Resources[i]
 		res := kmsg.NewAlterConfigsResponseResource()
 		res.ResourceType, res.ResourceName = want.ResourceType, want.ResourceName
-		// During a rolling upgrade, the client may have read the settings that it writes back from a member that reports them incompletely.
-		refused := want.ResourceType == kmsg.ConfigResourceTypeBroker && s.options.level() < log.LevelOwnSettings
 		err := s.alterResource(ctx, r, want.ResourceType, want.ResourceName, q.ValidateOnly, func(config map[string]string) error {
-			if refused {
-				return errReplacesBrokerSettings
-			}
 			clear(config)
 			for _, c := range want.Configs {
 				if c.Value == nil {
@@ -123,7 +118,7 @@ func (s *Server) alterResource(ctx context.Context, r *request, kind kmsg.Config
 		if err := change(t.Config); err != nil {
 			return err
 		}
-		return s.options.checkTopicConfig(t.Config)
+		return log.CheckConfig(t.Config)
 	}
 	if validateOnly {
 		return alter(&topic)

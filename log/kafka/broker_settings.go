@@ -151,9 +151,6 @@ func (s *Server) alterBrokerSettings(ctx context.Context, node string, validateO
 	if node != "" && !s.isBroker(node) {
 		return &codedError{kerr.InvalidRequest, fmt.Sprintf("there is no broker %s: name one of %v, or the default", node, s.voters())}
 	}
-	if s.options.level() < log.LevelChecked {
-		return &codedError{kerr.InvalidRequest, "broker settings cannot be changed until all members are upgraded, because an older leader would ignore them"}
-	}
 	fixed := map[string]string{} // read here, because decide runs under the log's lock
 	for _, def := range brokerSettings {
 		if def.fixed != nil {

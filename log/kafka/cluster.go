@@ -153,14 +153,6 @@ func (s *Server) checkInSync(t *log.Topic) error {
 	return nil
 }
 
-// level returns the feature level that all members of the cluster support (log.ClusterLevel).
-func (o *Options) level() int {
-	if o.Cluster == nil {
-		return log.Level
-	}
-	return log.ClusterLevel(o.Cluster.Members())
-}
-
 // isValidAssignment reports whether a client may assign a partition to these replicas. All voters hold it whatever the assignment says.
 func (s *Server) isValidAssignment(replicas []int32) bool {
 	voters := s.voters()

@@ -64,7 +64,7 @@ func (s *Server) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequest
 			config[c.Name] = *c.Value
 		}
 	}
-	if err := s.options.checkTopicConfig(config); err != nil {
+	if err := log.CheckConfig(config); err != nil {
 		return log.Topic{}, err
 	}
 	if _, ok := s.log.Topic(want.Topic); ok {

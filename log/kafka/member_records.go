@@ -111,9 +111,7 @@ func (c *coordinator) submitMembers(ctx context.Context) ([]group.Record, *log.T
 	due := c.mu.machine.Changed() && time.Now().After(c.mu.saveAfter)
 	ticket := c.mu.saving
 	c.mu.Unlock()
-	// Nothing is saved during a rolling upgrade. A leader of an earlier release would not update the records, and its successor would
-	// restore members that are long gone.
-	if !due || c.options.level() < log.LevelChecked {
+	if !due {
 		return nil, ticket, nil
 	}
 	topic, err := internalTopic(ctx, c.log, c.catalog, log.MembersTopic)

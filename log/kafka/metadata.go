@@ -6,7 +6,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -97,7 +96,6 @@ func (s *Server) autoCreateTopic(ctx context.Context, r *request, name string) (
 	}
 	// If a CreateTopics for this name was refused, the topic gets that request's valid settings instead of the defaults.
 	config := maps.Clone(s.refusedTopics.settings(name))
-	maps.DeleteFunc(config, func(setting, value string) bool { return !s.options.allMembersAccept(setting, value) })
 	topic, err := s.options.Catalog.CreateTopic(ctx, name, int32(s.brokerNumber(numPartitions)), config)
 	if err == nil {
 		s.refusedTopics.forget(name)
@@ -164,8 +162,6 @@ func (o *Options) checkTopicName(name string) error {
 		return &codedError{kerr.InvalidTopicException, "a topic name must have 1 to 249 characters of a-z, A-Z, 0-9, '.', '_' and '-'"}
 	case log.IsInternalTopic(name):
 		return &codedError{kerr.InvalidTopicException, "the name " + name + " is reserved for the server"}
-	case strings.HasPrefix(name, "__") && o.level() < log.LevelChecked:
-		return &codedError{kerr.InvalidTopicException, "names that begin with __ are reserved until all members are upgraded"}
 	}
 	return nil
 }

@@ -48,16 +48,14 @@ type joinRequest struct {
 	// Clock is the new member's time in Unix nanoseconds.
 	Clock     int64 `json:"clock"`
 	Forwarded bool  `json:"forwarded,omitempty"`
-	// Answers says that the new member serves methodNonce, so the leader can dial back. Members that run an older release (log.Level 1) do
-	// not.
+	// Answers says that the new member serves methodNonce, so the leader can dial back.
 	Answers bool `json:"answers,omitempty"`
 }
 
 // Admission is a new member's id, and the members from which it can copy its data.
 type Admission struct {
-	ID     uint64     `json:"id"`
-	Leader log.Member `json:"leader"`
-	// Members is empty if the leader runs an older release (log.Level 1).
+	ID      uint64       `json:"id"`
+	Leader  log.Member   `json:"leader"`
 	Members []log.Member `json:"members,omitempty"`
 }
 

@@ -306,6 +306,16 @@ func TestAbandonedJoin(t *testing.T) {
 	})
 }
 
+func TestNoMemberRunsBesideOneThatIsTwoReleasesOlder(t *testing.T) {
+	scenario(t, 10, 3, func(w *world, h []*host) {
+		h[0].kill()
+		h[0].self.Level = 3
+		h[0].start()
+		w.pass(3 * w.timing.election)
+		wantError(t, h[0].ended, nil, "too old for a rolling upgrade")
+	})
+}
+
 func TestLevelFollowsTheOldestProgram(t *testing.T) {
 	scenario(t, 10, 3, func(w *world, h []*host) {
 		restart := func(x *host, level int) {

@@ -18,7 +18,7 @@ import (
 // MaxSkew is the difference from the majority's clock at which a member may neither join nor lead.
 const MaxSkew = time.Minute
 
-// fullDisk is the reason that goes with Full. Members that run an older release (log.Level 1) report only this text.
+// fullDisk is the reason that goes with Full.
 const fullDisk = "its disk is full"
 
 // Fitness ranks how unsuitable a member is as a leader, from Fit to the worst. A leader hands over to a member that is fitter.

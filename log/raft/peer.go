@@ -262,6 +262,9 @@ func (c *core) receive(m message, clock time.Time) error {
 func (c *core) noted(id uint64, p *peer, n *note, clock time.Time) {
 	c.readClock(clock)
 	p.note, p.located, p.offset = n, "", time.Duration(n.Clock-clock.UnixNano())
+	if err := log.CheckNeighbor(c.self, n.Self); err != nil {
+		c.failure = err
+	}
 	c.judgeClocks()
 	p.acknowledge(n.Synced)
 	c.learnCommit(n.Synced)

@@ -49,7 +49,7 @@ type Report struct {
 	Lag      time.Duration `json:"lag,omitempty"`
 	// Age is the time since the member's tables were last known to have every append.
 	Age time.Duration `json:"age,omitempty"`
-	// End is the end of the member's log. Members that run an older release (log.Level 1) do not send it.
+	// End is the end of the member's log.
 	End log.Position `json:"end,omitzero"`
 	// Full says that the member's free space is below its reserve, and Damage describes a file that fails its checksum.
 	Full   bool   `json:"full,omitempty"`
@@ -60,14 +60,12 @@ type Report struct {
 	Late bool `json:"late,omitempty"`
 	// Exhausted says that not even the journal can be written. This package adds it.
 	Exhausted bool `json:"exhausted,omitempty"`
-	// Unfit and Fitness say why and how much the member finds itself unsuitable as a leader. This package adds them. Members that run an
-	// older release (log.Level 1) send and read only Unfit.
+	// Unfit and Fitness say why and how much the member finds itself unsuitable as a leader. This package adds them.
 	Unfit   string  `json:"unfit,omitempty"`
 	Fitness Fitness `json:"fitness,omitempty"`
 	// AwaitsCuts says that the member has readers which advance only at the Positions that all members share.
 	AwaitsCuts bool `json:"awaits_cuts,omitempty"`
 	// Saved is the Position up to which the member has applied all definitions of views, and needs no old rows to compute those views again.
-	// Members that run an older release do not send it.
 	Saved log.Position `json:"saved,omitzero"`
 	// Notes mean nothing to this package. They do not change after they were reported.
 	Notes map[string]string `json:"notes,omitempty"`

@@ -42,12 +42,12 @@ func (n *Node) runnerOptions() runner.Options {
 		Holders:          &n.holders,
 
 		// The node's place in a cluster.
-		Replicated:   n.traits.SharedTicks,
-		Frozen:       n.traits.Frozen,
-		Shard:        n.dir.Meta.Shard,
-		Split:        n.dir.Meta.Split,
-		OlderMembers: func() bool { return log.LevelOf(n.Log) < log.LevelOwnSettings },
-		AskMembers:   n.askMembers,
+		Replicated: n.traits.SharedTicks,
+		Frozen:     n.traits.Frozen,
+		Shard:      n.dir.Meta.Shard,
+		Split:      n.dir.Meta.Split,
+
+		AskMembers: n.askMembers,
 
 		// What the runner asks of the node, and reports to it.
 		Codec:    n.codec,

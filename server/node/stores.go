@@ -80,20 +80,19 @@ func (n *Node) noteRebuildFromKafka(includesTables bool) error {
 
 func (n *Node) openHeapsAndColumns() (err error) {
 	tableOptions := heap.Options{FS: n.dir.FS, Dir: n.dir.Join("tables"), VerifyOld: n.config.VerifyReplacedRows,
-		SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal}
+		Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal}
 	if n.Tables, err = heap.Open(n.budget.Tables(tableOptions)); err != nil {
 		return n.explainOpenFailure("tables", err)
 	}
 	n.onClose(n.Tables.Close)
 	viewOptions := heap.Options{FS: n.dir.FS, Dir: n.dir.Join("views"), WriteHeavy: true, UndoInFiles: true,
-		SingleUndo: n.hasOlderMembers, Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal}
+		Batch: n.config.Spill.Batch, UndoBatch: n.config.Spill.Undo, Spill: n.spill, Fatal: n.fatal}
 	if n.Views, err = heap.Open(n.budget.ViewRows(viewOptions)); err != nil {
 		return n.explainOpenFailure("views", err)
 	}
 	n.onClose(n.Views.Close)
 	columns := columnar.Options{FS: n.dir.FS, Dir: n.dir.Join("columnar"), TolerateDamage: true, RelationTail: n.config.Spill.Columns,
-		Bind:        func(t row.Type) row.Type { return n.Catalog.Bind(t) },
-		MayCompress: func() bool { return log.LevelOf(n.Log) > log.LevelChecked }}
+		Bind: func(t row.Type) row.Type { return n.Catalog.Bind(t) }}
 	if n.Columnar, err = columnar.Open(n.budget.Columns(columns)); err != nil {
 		return n.explainOpenFailure("columnar", err)
 	}
@@ -226,9 +225,6 @@ func (n *Node) proveCommits() error {
 func (n *Node) acceptsLoss() bool {
 	return n.config.Cluster.AcceptLoss || n.dir.Has(datadir.RebuildSignal)
 }
-
-// hasOlderMembers reports whether a member of the cluster runs an earlier release, which may copy this node's stores.
-func (n *Node) hasOlderMembers() bool { return log.HasOlderMembers(n.Log) }
 
 // checkForked refuses stores that would need records from before the Position at which this log continues a backup. The log does not have
 // those records.

@@ -34,9 +34,8 @@ type Reach struct {
 	Catches bool
 	// Reads has the settings of every type that a body names, or that a function which it calls brings in.
 	Reads expr.SettingSet
-	// Need is the cluster level at which every member can run these routines, and Corrections is the level at which all members compute the
-	// same results with them.
-	Need, Corrections Need
+	// Need is the cluster level at which every member can run these routines.
+	Need Need
 
 	// ignoresMarks accepts routines that are not marked IMMUTABLE.
 	ignoresMarks bool
@@ -249,7 +248,6 @@ func (x *Reach) addTree(r *catalog.Routine, tree *pg.Node, path []string) {
 	var relations []string
 	with, ignored := map[string]bool{}, map[*pg.TypeName]bool{}
 	parse.Walk(tree.ProtoReflect(), func(m protoreflect.Message) {
-		x.Corrections.Raise(correctionOf(m))
 		switch n := m.Interface().(type) {
 		case *pg.CommonTableExpr:
 			with[n.Ctename] = true

@@ -20,7 +20,7 @@ import (
 // raised returns the definition of an earlier release's relation under today's rules. Its indexes over corrected functions get new ids, so the heap fills them again.
 func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.Relation, error) {
 	next := clone(rel)
-	next.Mapping, next.Program = d.s.db.chooseMapping(rel), nil
+	next.Mapping, next.Program = d.s.db.chooseMapping(), nil
 	if err := d.s.snapshot().Prepare(next); err != nil {
 		return nil, err
 	}

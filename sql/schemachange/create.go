@@ -113,25 +113,17 @@ func (s *Changer) keepRepeatedQuery(view *catalog.Relation) {
 	}
 }
 
+// viewSemantics is the newest version of the rules that concerns views and publications.
+const viewSemantics = catalog.WatermarkSemantics
+
 // chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement with the same query
 // keeps StreamSemantics, because under newer rules it would count as another query.
 func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
 	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
 	if replaces && old.Semantics == catalog.StreamSemantics && old.Query == view.Query {
-		return min(catalog.StreamSemantics, s.newestSemantics())
-	}
-	return s.newestSemantics()
-}
-
-// newestSemantics returns the newest rules for views and publications that all members know.
-func (s *Changer) newestSemantics() catalog.Semantics {
-	switch {
-	case !s.db.upgraded():
-		return catalog.ReleasedSemantics
-	case !s.db.current():
 		return catalog.StreamSemantics
 	}
-	return catalog.WatermarkSemantics
+	return viewSemantics
 }
 
 // number gives ids to a relation's constraints and indexes that have none.
@@ -314,8 +306,7 @@ func (s *Changer) createIndex(ctx context.Context, st *plan.CreateIndex) error {
 	computed := x.Where < 0 || slices.ContainsFunc(x.Columns, func(place int) bool { return place < 0 })
 	if computed {
 		next.Exprs, next.Program = st.Exprs, nil
-		// A member of a cluster may run an earlier release, which would reject other records than the rest.
-		next.LazyIndexes = next.LazyIndexes || s.db.upgraded()
+		next.LazyIndexes = true
 		if err := s.snapshot().Prepare(next); err != nil {
 			return err
 		}

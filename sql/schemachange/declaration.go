@@ -11,10 +11,8 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
-	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -248,17 +246,11 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 }
 
 // chooseMapping returns the Mapping for a new definition of a table or stream.
-func (d *Database) chooseMapping(rel *catalog.Relation) catalog.Semantics {
+func (d *Database) chooseMapping() catalog.Semantics {
 	if log.LevelOf(d.o.Log) >= log.LevelExact {
 		return catalog.ExactSemantics
 	}
-	if d.current() {
-		return catalog.WatermarkSemantics
-	}
-	if refersToOwnIndex(rel) && d.upgraded() {
-		return catalog.ReferenceSemantics
-	}
-	return catalog.LocaleSemantics
+	return catalog.WatermarkSemantics
 }
 
 func refersToOwnIndex(rel *catalog.Relation) bool {
@@ -270,7 +262,7 @@ func (d *Database) lacksRules(rel *catalog.Relation) bool {
 	hasExpression := func(c catalog.Column) bool { return c.Generated != "" || c.Default != "" || c.Domain != nil }
 	computes := len(rel.Checks) > 0 || len(rel.Exprs) > 0 || slices.ContainsFunc(rel.Columns, hasExpression)
 	concerned := rel.Mapping < catalog.LocaleSemantics || refersToOwnIndex(rel) || rel.Options["watermark"] != "" || computes
-	return concerned && rel.Mapping < d.chooseMapping(rel)
+	return concerned && rel.Mapping < d.chooseMapping()
 }
 
 // RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
@@ -328,27 +320,4 @@ func (d *definer) commitRaised(ctx context.Context, old []*catalog.Relation) err
 		}
 	}
 	return d.s.session.Commit(ctx)
-}
-
-// checkMetadata keeps the columns that an earlier release would read differently out of a cluster that still has such a member.
-func (d *definer) checkMetadata(r *catalog.Record) error {
-	rel := r.Relation
-	if rel == nil || r.Dropped || rel.Kind != catalog.Stream || d.s.db.upgraded() {
-		return nil
-	}
-	before, _ := d.s.snapshot().ByID(r.ID)
-	if ingest.MetadataOf(before) != nil {
-		return nil // all members had this release when it was defined
-	}
-	for i, c := range rel.Columns {
-		switch source := mapping.SourceOf(c.Options); {
-		case source.Default: // only its name has asked for it, and the earlier release accepts that name
-			rel.Columns[i].Options = maps.Clone(c.Options)
-			delete(rel.Columns[i].Options, mapping.MetadataDefault)
-			d.s.warn(codes.Warning, "column %q does not take the record's %s, because a member of the cluster runs an earlier release", c.Name, source.Part)
-		case source.Part != "":
-			return notUpgraded("a column from a record's metadata")
-		}
-	}
-	return nil
 }

@@ -118,19 +118,13 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.mayShadow(r.Relation); err != nil {
 			return err
 		}
-		if err := d.s.db.checkViewSecurity(r.Relation); err != nil {
-			return err
-		}
-		if err := d.checkMetadata(r); err != nil {
-			return err
-		}
 		if err := d.keepsEvents(r); err != nil {
 			return err
 		}
 		r.Owner = d.s.who().Role.Name
 		d.place(r)
 		if r.Relation != nil && hasRecords(r.Relation) {
-			r.Relation.Mapping = d.s.db.chooseMapping(r.Relation)
+			r.Relation.Mapping = d.s.db.chooseMapping()
 		}
 		d.s.keepDistinct(r.Relation)
 		if err := d.completeStages(r); err != nil {

@@ -26,8 +26,6 @@ func (s *Changer) LockForErasure(ctx context.Context) error {
 	case s.db.shared():
 		return errs.SQL(codes.FeatureNotSupported, "erase_key is not supported with --brokers").
 			WithDetail("The server cannot remove records from the Kafka cluster's files.")
-	case !s.db.upgraded():
-		return notUpgraded("erase_key")
 	case len(s.db.o.Catalog.Erasures()) >= log.MaxErasures:
 		return errs.SQL(codes.ProgramLimitExceeded, "the database has recorded %d erasures, which is the limit", log.MaxErasures)
 	}
@@ -112,9 +110,7 @@ func (s *Changer) RecordSkipped(ctx context.Context, erasures []*catalog.Erasure
 
 // inheritErasures prepares a relation that is declared over an existing topic.
 func (s *Changer) inheritErasures(rel *catalog.Relation, topic string) {
-	if s.db.upgraded() {
-		rel.KeyEra = s.db.o.Catalog.KeyEraOf(rel)
-	}
+	rel.KeyEra = s.db.o.Catalog.KeyEraOf(rel)
 	if slices.ContainsFunc(s.db.o.Catalog.SkippedErasures(), func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }) {
 		s.warn(codes.Warning, "a restore has brought erased keys back into topic %q: erase them again", topic)
 	}

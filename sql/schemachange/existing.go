@@ -46,7 +46,7 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	if rel.Kind != catalog.Table {
 		return nil
 	}
-	rel.Mapping = s.db.chooseMapping(rel)
+	rel.Mapping = s.db.chooseMapping()
 	options, unfit, err := ingest.KeyOptions(ctx, l, t, rel)
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		s.notice(codes.SuccessfulCompletion, "table %q gets %s = '%s', which the records of topic %q follow", rel.Name, name, options[name], t.Name)
@@ -68,7 +68,7 @@ func (d *definer) followOwnKeys(rel *catalog.Relation) error {
 	if !hasRecords || !ingest.MaySettleKeys(rel) {
 		return nil
 	}
-	rel.Mapping = s.db.chooseMapping(rel)
+	rel.Mapping = s.db.chooseMapping()
 	options, _, err := ingest.KeyOptions(s.session.Context(), s.db.o.Log, t, rel)
 	if options[mapping.KeyFormat] == "binary" {
 		s.notice(codes.SuccessfulCompletion, "table %q gets key_format = 'binary', which the records of topic %q follow", rel.Name, t.Name)

@@ -108,12 +108,12 @@ func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool
 	}
 	if next.Query != view.Query {
 		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
-		// Where computing the view again could change its rows, the checkpoint is opened with the old text, which earlier releases cannot do.
+		// Where computing the view again could change its rows, the checkpoint is opened with the old text.
 		dependsOnPast := view.DefinedByPast() || view.AppendOnly || c.Before.FindExpiringInput(view) != nil
 		needsOldState := dependsOnPast && view.Kind == catalog.MaterializedView
 		next.Respelled = 0
 		newTextFitsOldCatalog := b.MeansThe(texts[0], c.Before) == nil
-		if newTextFitsOldCatalog || needsOldState && d.s.db.upgraded() {
+		if newTextFitsOldCatalog || needsOldState {
 			next.Respelled = cmp.Or(view.Respelled, view.Version)
 		}
 		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {

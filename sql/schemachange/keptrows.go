@@ -112,7 +112,7 @@ func (d *definer) mayRetract(view *catalog.Relation) bool {
 		return false
 	}
 	p := d.programs(d.s.db.o.Catalog.Current())(view)
-	return p != nil && p.MayRetract(d.s.newestSemantics())
+	return p != nil && p.MayRetract(viewSemantics)
 }
 
 func (d *definer) settledError(view *catalog.Relation, why string) *errs.Error {
@@ -237,7 +237,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	case old.AppendOnly:
 		sameID = reliedOn
 	case len(rel.Columns) > len(old.Columns):
-		mayGrowInPlace := old.Keyed() && old.Spread == nil && d.s.db.upgraded()
+		mayGrowInPlace := old.Keyed() && old.Spread == nil
 		sameID = mayGrowInPlace && len(findMembers(d.s.snapshot(), old)) > 0
 	default:
 		sameID = true
@@ -274,8 +274,6 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	}
 	var reason any
 	switch {
-	case !d.s.db.upgraded():
-		reason = "a member of the cluster runs an earlier release"
 	case was == nil:
 		reason = "the old query no longer compiles"
 	case hasPartials(old) || hasPartials(rel):

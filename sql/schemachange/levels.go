@@ -1,9 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -13,7 +10,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// checkLevel refuses a record that a member of the cluster with an earlier release could not read, or would compute differently.
+// checkLevel refuses a record that a member of the cluster with an earlier release could not read.
 // Every stored definition passes it. A level numbers the formats that a release knows, and a cluster has the lowest level of its members.
 func (d *definer) checkLevel(r *catalog.Record) error {
 	level := log.LevelOf(d.s.db.o.Log)
@@ -52,44 +49,12 @@ func NeedOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 		}
 	case r.Relation != nil:
 		need = needOfRelation(r.Relation)
-		need.Raise(correctionsOf(snap, r.Relation))
 		_, texts = bind.Texts(r.Relation)
 	}
 	for _, t := range texts {
 		need.Raise(t.Need(snap))
 		for _, reach := range pinnedBy(snap, t) {
 			need.Raise(reach.Need)
-		}
-	}
-	return need
-}
-
-// correctionsOf returns the level from which on all members store the same results for the new texts of a relation. The texts that it
-// already has are exempt, so that it can still be altered.
-func correctionsOf(snap *catalog.Snapshot, rel *catalog.Relation) (need bind.Need) {
-	var known []bind.Text
-	old, exists := snap.ByID(rel.ID)
-	if exists {
-		_, known = bind.Texts(old)
-	}
-	_, texts := bind.Texts(rel)
-	for _, t := range texts {
-		switch {
-		case t.Part == bind.PolicyPart, t.Part == bind.TriggerPart: // Only a session computes them.
-			continue
-		case slices.ContainsFunc(known, func(k bind.Text) bool { return k.Part == t.Part && *k.SQL == *t.SQL }):
-			continue
-		case t.Part == bind.QueryPart && exists && rel.Respelled != 0 && rel.Respelled == cmp.Or(old.Respelled, old.Version):
-			continue // The query was only rewritten for a rename, and means the same.
-		case t.Part == bind.QueryPart:
-			for _, source := range snap.WithSources(rel) {
-				need.Raise(bind.CorrectionsOfSQL(source.Query))
-			}
-		default:
-			need.Raise(bind.CorrectionsOfSQL(*t.SQL))
-		}
-		for _, reach := range pinnedBy(snap, t) {
-			need.Raise(reach.Corrections)
 		}
 	}
 	return need

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -35,38 +34,5 @@ func TestEveryPartOfADefinitionHasItsNeed(t *testing.T) {
 			t.Errorf("%s needs %v, want %q", definition, got, want)
 		}
 		nodetest.Exec(t, c, "DROP "+strings.Fields(definition)[0]+" x")
-	}
-}
-
-func TestNewTextsWaitForCorrectedFunctions(t *testing.T) {
-	s := nodetest.Start(t)
-	c := s.Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE t (s text, n int, d jsonb)", "CREATE VIEW tails AS SELECT right(s, n) FROM t",
-		"CREATE FUNCTION tail(s text, n int) RETURNS text IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN right(s, n); END'")
-	const view = "CREATE OR REPLACE MATERIALIZED VIEW x AS "
-	for _, one := range []struct {
-		statement, relation string
-		waits               bool
-	}{
-		{view + "SELECT right(s, 2) || right(s, -2) AS v FROM t WHERE d @? '$.a[*]'", "x", false},
-		{view + "SELECT right(s, -2147483648) AS v FROM t", "x", true},
-		{view + "SELECT s AS v FROM t WHERE d @@ '$.a == $b'", "x", true},
-		{view + `SELECT "right" AS v FROM tails`, "x", true},
-		{view + "SELECT tail(s, n) AS v FROM t", "x", true},
-		{view + "SELECT right(s, n) AS v FROM t", "x", true},
-		{"GRANT SELECT ON x TO PUBLIC", "x", false},
-		{"ALTER TABLE t RENAME n TO length", "x", true}, // It computes the view again.
-		{view + "SELECT right(s, -length) AS v FROM t", "x", true},
-		{"ALTER TABLE t ADD CHECK (tail(s, length) <> '')", "t", true},
-		{"CREATE INDEX ON t (right(s, length))", "t", true},
-		{"ALTER TABLE t ADD note text", "t", false},
-	} {
-		before := s.Catalog.Current()
-		nodetest.Exec(t, c, one.statement)
-		rel, _ := s.Catalog.Current().Lookup("public", one.relation)
-		need := schemachange.NeedOf(before, &catalog.Record{ID: rel.ID, Relation: rel})
-		if waits := need.Level > log.LevelChecked; waits != one.waits {
-			t.Errorf("%s needs %v", one.statement, need)
-		}
 	}
 }

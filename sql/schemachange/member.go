@@ -417,7 +417,7 @@ func (d *definer) passSelection(m *catalog.Member, old, successor *catalog.Relat
 	next.Selections = maps.Clone(p.Selections)
 	delete(next.Selections, named.ID)
 	switch {
-	case successor == nil && !p.AllTables && !slices.Contains(p.Lost, name) && d.s.db.upgraded():
+	case successor == nil && !p.AllTables && !slices.Contains(p.Lost, name):
 		next.Lost = append(slices.Clip(p.Lost), name)
 		d.s.warn(codes.Warning, "publication %q loses %q, and is failing until ALTER PUBLICATION adds a relation or sets its tables", p.Name, named.Name)
 	case successor != nil && selection != nil && named.ID == old.ID:

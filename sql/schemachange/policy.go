@@ -55,16 +55,3 @@ func (s *Changer) setPolicy(ctx context.Context, st *plan.SetPolicy) error {
 	}
 	return d.add(&catalog.Record{ID: rel.ID, Relation: next, Topic: s.topicOf(next)})
 }
-
-// checkViewSecurity refuses row security on a materialized view while a member of an earlier release could replace the view, and lose its policies.
-func (d *Database) checkViewSecurity(rel *catalog.Relation) error {
-	if rel == nil || rel.Kind != catalog.MaterializedView {
-		return nil
-	}
-	hasRowSecurity := rel.Security.Enabled || len(rel.Policies) > 0
-	if !hasRowSecurity || d.upgraded() {
-		return nil
-	}
-	return errs.SQL(codes.FeatureNotSupported, "row security on materialized view %q needs this release on every member of the cluster", rel.Name).
-		WithHint("Finish the upgrade first.")
-}

@@ -55,7 +55,7 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	var old *catalog.Publication
 	if st.Create {
 		old = &catalog.Publication{ID: d.id(), Database: s.snapshot().Within(), AllTables: st.AllTables, Access: catalog.Access{Owner: owner(s.who().Role.OID)}}
-		old.Semantics = s.newestSemantics()
+		old.Semantics = viewSemantics
 	} else if old, err = s.ownPublication(st.Name); err != nil {
 		return err
 	}
@@ -129,12 +129,9 @@ func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublicati
 		p.Options["topic"] = catalog.TopicPlaceholder
 	}
 	format, placeholders := p.Option("format"), strings.Count(p.Option("topic"), catalog.TopicPlaceholder)
-	views := slices.ContainsFunc(st.Add, func(r *catalog.Relation) bool { return r.Kind == catalog.View })
 	hasWebhook := p.Options["webhook"] != ""
 	takesPartitionOrTime := p.Options[catalog.PartitionColumn] != "" || p.Options[catalog.TimestampColumn] != ""
 	switch {
-	case views && !d.s.db.upgraded():
-		return notUpgraded("a publication with a plain view")
 	case routes && placeholders != 1 || !routes && placeholders > 0:
 		return errs.SQL(codes.InvalidParameterValue, "parameter %q and one %s in parameter \"topic\" need each other", catalog.TopicColumn, catalog.TopicPlaceholder).
 			WithHint("For example: topic = 'events.%s', %s = 'kind'.", catalog.TopicPlaceholder, catalog.TopicColumn)

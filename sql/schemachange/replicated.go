@@ -74,9 +74,3 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 	}
 	return held.Release()
 }
-
-// upgraded reports whether every member of the cluster reads the definitions that only this release writes. It is true on a single node.
-func (d *Database) upgraded() bool { return !log.HasOlderMembers(d.o.Log) }
-
-// current reports whether every member of the cluster has log.LevelOwnSettings, and so reads catalog.WatermarkSemantics. It is true on a single node.
-func (d *Database) current() bool { return log.LevelOf(d.o.Log) >= log.LevelOwnSettings }

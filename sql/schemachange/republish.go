@@ -122,7 +122,7 @@ func (s *Changer) publishRewrite(ctx context.Context, m *catalog.Member) (failed
 	r.Old, _ = r.Before.ByID(m.Continues)
 	r.New, _ = s.snapshot().ByID(m.Relation)
 	r.Write = func(p log.Partition, timestamp int64, key, value []byte, headers ...record.Header) {
-		if reader, ok := s.snapshot().ByTopic(p.Topic); ok && reader.Kind == catalog.Stream && s.db.current() {
+		if reader, ok := s.snapshot().ByTopic(p.Topic); ok && reader.Kind == catalog.Stream {
 			headers = ingest.MarkPublished(headers)
 		}
 		if failed == nil {

@@ -73,7 +73,7 @@ func (d *definer) timed(r *catalog.Record) error {
 		if err != nil {
 			return err
 		}
-		if _, ok := p.Tier(); ok || next.Retention == 0 || next.AppendOnly && d.s.db.upgraded() {
+		if _, ok := p.Tier(); ok || next.Retention == 0 || next.AppendOnly {
 			d.warnOfRetention(old, next)
 			return nil
 		}

@@ -202,7 +202,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	d.renumber(old, next)
 	next.Replaces = s.committedID(old)
 	s.noteTruncation(old.ID)
-	if s.db.upgraded() && slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool {
+	if slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool {
 		return slices.Contains(next.Key, c.Column) && !keepsIdentity(c.Expr, c.Column)
 	}) {
 		next.KeyEra++ // A key may mean another row from here on, so earlier erasures must not match it.

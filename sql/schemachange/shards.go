@@ -32,9 +32,6 @@ func (d *definer) shardTopic(rel *catalog.Relation, topic *log.TopicRecord, befo
 		} else if name := rel.Options[mapping.Partitioner]; name != "murmur2" {
 			rel.Partitioner = name
 		}
-		if rel.Partitioner != "" && !d.s.db.upgraded() {
-			return notUpgraded("sharding by partition, or by another partitioner than murmur2,")
-		}
 		d.warnOfMisplaced(rel, topic.Name)
 	}
 	return nil
@@ -108,8 +105,6 @@ func (d *definer) mayPublishShards(m *catalog.Member, rel *catalog.Relation) err
 	switch {
 	case !d.s.snapshot().Sharded(rel), m.Topic == "" && rel.Kind == catalog.Stream:
 		return nil
-	case !d.s.db.upgraded():
-		return notUpgraded("a publication of a sharded relation")
 	case m.Table != "":
 		return errs.SQL(codes.FeatureNotSupported, "an export to Iceberg is not supported for sharded relation %q", rel.Name).
 			WithDetail("Each node has only its shard of the rows.").WithHint("Export the sharded stream itself, or publish to a topic.")

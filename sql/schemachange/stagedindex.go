@@ -53,8 +53,7 @@ func (s *Changer) stage(rel *catalog.Relation, x *catalog.Index) StagedIndex {
 	if !exists || rel.Kind != catalog.Table || !hasEntries {
 		return nil
 	}
-	// A member with an earlier release would keep the staged entries that it finds in its copy of this node.
-	if s.db.o.StageIndex == nil || !s.db.current() {
+	if s.db.o.StageIndex == nil {
 		return nil
 	}
 	tx := s.session.Tx()

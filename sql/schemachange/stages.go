@@ -37,7 +37,7 @@ func (d *definer) distribute(ctx context.Context, view *catalog.Relation, query 
 	if !d.s.db.shared() && !spread || !readsSharded {
 		return deriveProperties(ctx, view, query)
 	}
-	if !d.s.db.shared() || !d.s.db.upgraded() {
+	if !d.s.db.shared() {
 		view.Columns = slices.Clip(view.Columns)
 		if query, err = dist.DefineView(view, query, snap); err != nil {
 			return err

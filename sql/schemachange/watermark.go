@@ -16,7 +16,7 @@ func (d *definer) changeWatermark(old, next *catalog.Relation) error {
 	snap, lost := d.s.snapshot(), next.Options["watermark"] == "" || old.EventTime() != next.EventTime()
 	before, _ := plan.Watermark(old)
 	after, _ := plan.Watermark(next)
-	raised := !lost && after >= before && d.s.db.current()
+	raised := !lost && after >= before
 	reached := []*catalog.Relation{old}
 	for i := 0; i < len(reached); i++ {
 		for _, v := range snap.Dependents(reached[i].ID) {

@@ -362,7 +362,6 @@ func (s *Store) commit(jobs []*flushJob, m *manifest) (tried bool, err error) {
 	s.apply.Lock()
 	m.NextFile = s.apply.nextFile
 	s.apply.Unlock()
-	m.mayCompress = s.opts.MayCompress != nil && s.opts.MayCompress()
 	return writeManifest(s.fs, s.opts.Dir, m)
 }
 

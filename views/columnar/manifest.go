@@ -28,8 +28,6 @@ type manifest struct {
 	// NextFile is greater than the number of every file that the store has created, so that no file name is reused.
 	NextFile  uint64             `json:"next_file"`
 	Relations []manifestRelation `json:"relations"`
-
-	mayCompress bool
 }
 
 // manifestRelation is the manifest's entry for one relation.
@@ -102,7 +100,7 @@ func encodeManifest(m *manifest) ([]byte, error) {
 	if slices.ContainsFunc(m.Relations, func(r manifestRelation) bool { return r.Derived != nil }) {
 		version = derivedVersion
 	}
-	if m.mayCompress && len(body) >= minCompressedBodyBytes {
+	if len(body) >= minCompressedBodyBytes {
 		version = compressedVersion
 		body = compress(nil, body)
 	}

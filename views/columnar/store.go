@@ -60,9 +60,6 @@ type Options struct {
 	// Bind attaches the catalog's definition to an enum type. The store needs it to fill in the default of an enum column for the rows that
 	// were stored before the column was added. It may be nil if there are no enums.
 	Bind func(row.Type) row.Type
-	// MayCompress reports whether the manifest may be compressed. It must return false while an earlier release, which cannot read such a
-	// manifest, may still open a copy of the store. If it is nil, the manifest is never compressed.
-	MayCompress func() bool
 }
 
 func (o *Options) defaults() {

@@ -122,24 +122,6 @@ func TestLargeRelationsHaveTheirOwnFiles(t *testing.T) {
 	}
 }
 
-// A run writes no block of undo records while an older release may have to read the store.
-func TestRunsRespectSingleUndo(t *testing.T) {
-	s, commit := cachedStore(t)
-	for _, singly := range []bool{true, false} {
-		s.opts.SingleUndo = func() bool { return singly }
-		commit(func(b *Batch) error {
-			var run Run
-			run.Add(b.pos, Edit{Key: []byte("a"), Row: []byte("1")}, false)
-			run.Add(b.pos, Edit{Key: []byte("b"), Row: []byte("2")}, false)
-			_, err := writeRun(b, 7, &run, math.MaxInt)
-			return err
-		})
-		if _, found, err := s.get(nil, appendUndoKey(nil, 7, s.Position(), []byte("b"))); found != singly || err != nil {
-			t.Errorf("the second key has its own undo record: %v, want %v (%v)", found, singly, err)
-		}
-	}
-}
-
 func TestVerifyOldFindsAWrongRow(t *testing.T) {
 	s, commit := cachedStore(t)
 	s.opts.VerifyOld = true

@@ -44,9 +44,6 @@ type Options struct {
 	// VerifyOld makes Batch.Write check the old rows that the caller supplies against the stored rows, and fail if they differ. It is for
 	// tests.
 	VerifyOld bool
-	// SingleUndo reports whether each undo record (a row's previous value) must be a Pebble entry of its own, instead of a part of a block of
-	// records. That keeps the store readable by earlier releases, which cannot read such blocks. If it is nil, blocks are always allowed.
-	SingleUndo func() bool
 	// UndoInFiles makes Batch.Rewrite put large blocks of undo records (previous values of rows) into files outside Pebble, so that
 	// compactions need not copy them (undofile.go).
 	UndoInFiles bool
@@ -74,9 +71,6 @@ func (o *Options) defaults() {
 	}
 	if o.UndoBatch == 0 {
 		o.UndoBatch = 100_000
-	}
-	if o.SingleUndo == nil {
-		o.SingleUndo = func() bool { return false }
 	}
 	if o.Fatal == nil {
 		o.Fatal = func(err error) { panic(err) }

@@ -31,12 +31,11 @@ type undoWriter struct {
 	put        func(key, value []byte) error
 	key, block []byte
 	records    int
-	singly     bool // set if each record must be an entry of its own, for earlier releases that cannot read blocks
 }
 
 // newUndoWriter returns a writer for the batch's current append. It builds its blocks in buffer, which may be nil.
 func (b *Batch) newUndoWriter(rel delta.RelationID, buffer []byte, put func(key, value []byte) error) undoWriter {
-	return undoWriter{rel: rel, pos: b.pos, block: buffer, put: put, singly: b.store.opts.SingleUndo()}
+	return undoWriter{rel: rel, pos: b.pos, block: buffer, put: put}
 }
 
 // add adds the undo record of a key. old is the key's previous row, or nil if the key was absent.
@@ -48,7 +47,7 @@ func (w *undoWriter) add(key, old []byte) error {
 	// The record's value is one tag byte, followed by the previous row.
 	w.block = binary.AppendUvarint(binary.AppendUvarint(w.block, uint64(len(key))), uint64(1+len(old)))
 	w.block = appendUndoValue(append(w.block, key...), old)
-	if len(w.block) < undoBlockBytes && !w.singly {
+	if len(w.block) < undoBlockBytes {
 		return nil
 	}
 	return w.flush()

@@ -68,9 +68,8 @@ func TestUndoBlocksEqualSingleRecords(t *testing.T) {
 	erased := func(_ delta.Position, key []byte) bool {
 		return bytes.HasPrefix(key, []byte("key-000")) || key[7] == '5'
 	}
-	singly := false
 	run := func(batch limit.Bytes, write func(*Batch, delta.RelationID, []Edit) error) (past []string, entries int) {
-		s, err := Open(Options{Dir: t.TempDir(), Batch: batch, SingleUndo: func() bool { return singly }})
+		s, err := Open(Options{Dir: t.TempDir(), Batch: batch})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,10 +95,6 @@ func TestUndoBlocksEqualSingleRecords(t *testing.T) {
 	}
 	if got, _ := run(100_000, (*Batch).rewrite); !slices.Equal(got, want) {
 		t.Error("batches that spill have another past")
-	}
-	singly = true
-	if _, entries := run(0, (*Batch).rewrite); entries != singles {
-		t.Errorf("%d entries for an earlier release, want %d", entries, singles)
 	}
 }
 

@@ -82,7 +82,7 @@ func (x *failureExpiry) timingOf(snap *catalog.Snapshot, rel *catalog.Relation) 
 func ExpireFailures(ctx context.Context, o FailureOptions) error {
 	x := failureExpiry{FailureOptions: o}
 	for clock.Sleep(ctx, outlivedEvery) {
-		if o.WithoutViews || log.LevelOf(o.Log) < log.LevelOwnSettings { // an earlier release would ignore the orders
+		if o.WithoutViews {
 			continue
 		}
 		now := o.Clock.Now()

@@ -70,7 +70,7 @@ func (p *pruner) isDue() bool {
 		return false
 	}
 	dropped := p.Catalog.CountDropped()
-	return dropped >= fewestPruned && dropped != p.settled && log.LevelOf(p.Log) >= log.LevelOwnSettings
+	return dropped >= fewestPruned && dropped != p.settled
 }
 
 // prune appends records until too few objects are left for another.

@@ -153,6 +153,9 @@ func (k *kafkaShard) prepareStores(ctx context.Context) error {
 	if err := k.dropUnfinishedSplit(); err != nil {
 		return err
 	}
+	if err := k.checkNeighbors(ctx); err != nil {
+		return err
+	}
 	if err := k.cloneShard(ctx); err != nil {
 		return err
 	}
@@ -287,6 +290,17 @@ func (k *kafkaShard) raiseLevel(ctx context.Context) error {
 		checked = snap
 	}
 	<-ctx.Done()
+	return nil
+}
+
+// checkNeighbors refuses to start beside a member whose release is too old. A group that cannot be listed has no member that works.
+func (k *kafkaShard) checkNeighbors(ctx context.Context) error {
+	others, _ := k.member.Others(ctx)
+	for _, other := range others {
+		if err := log.CheckNeighbor(log.Member{Version: k.Version, Level: level}, other.Member); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -291,7 +291,7 @@ func (k *kafkaShard) dropUnfinishedSplit() error {
 func (k *kafkaShard) splitFromParent(ctx context.Context, others []log.ShardMember) error {
 	own := k.Shard
 	parents := slices.DeleteFunc(slices.Clone(others), func(m log.ShardMember) bool { return m.Shard == own || !m.Shard.Contains(own) })
-	if len(parents) == 0 || slices.ContainsFunc(others, func(m log.ShardMember) bool { return m.Level < log.LevelChecked }) {
+	if len(parents) == 0 {
 		return nil
 	}
 	log.SortShardMembers(parents) // siblings that start together ask the same node

@@ -103,8 +103,6 @@ type ShardReport struct {
 	Split   log.Split     `json:"split,omitzero"`
 	Serving bool          `json:"serving"`
 	Streams losses.Report `json:"streams"`
-	// Used has all merged views during an upgrade, because the writer of an earlier release pauses those that no member lists.
-	Used []delta.RelationID `json:"used,omitempty"`
 	// Member, ClusterID and End are for restored shards, which have no consumer group.
 	Member    log.Member   `json:"member"`
 	ClusterID string       `json:"cluster_id"`
@@ -130,7 +128,7 @@ type reports struct {
 
 func (s *Set) ownReport(ctx context.Context) ShardReport {
 	r := ShardReport{Shard: s.o.Shard, Split: s.o.Dir.Meta.Split, Member: s.Self(), ClusterID: s.o.Dir.Meta.ClusterID, End: s.log.End(),
-		Report: raft.Report{Age: s.replica.Age(), Notes: s.Notes()}, Streams: s.o.Streams(), Used: s.listUsed()}
+		Report: raft.Report{Age: s.replica.Age(), Notes: s.Notes()}, Streams: s.o.Streams()}
 	if log.Recovering(s.o.Recovered) != nil {
 		return r
 	}
@@ -203,19 +201,6 @@ func (r *reports) of(id uint64) heard {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.mu.heard[id]
-}
-
-// listUsed returns ShardReport.Used.
-func (s *Set) listUsed() (used []delta.RelationID) {
-	if log.LevelOf(s.log) >= log.LevelOwnSettings {
-		return nil
-	}
-	for _, rel := range s.o.Catalog.Current().Relations() {
-		if rel.Staged() {
-			used = append(used, rel.ID)
-		}
-	}
-	return used
 }
 
 // Members lists the members of a sharded cluster by shard, this node among them. It asks nobody.

@@ -45,10 +45,9 @@ func (a *Applier) noteAppend(t *tick.Tick, e *log.Entry) {
 }
 
 // startOfCell returns the start of the time interval that contains the append e (see tick.Tick.CellStart). The rows that an append-only view
-// adds in one interval expire together. The result is 0 if no such view has a retention. It is also 0 while the cluster has a member of an
-// earlier release, which ignores these intervals, because all members must expire the same rows.
+// adds in one interval expire together. The result is 0 if no such view has a retention.
 func (a *Applier) startOfCell(e *log.Entry) int64 {
-	if a.temporal.leastRetention == 0 || a.hasOlderMembers {
+	if a.temporal.leastRetention == 0 {
 		return 0
 	}
 	return columnar.StartOfCell(e.Time, a.temporal.leastRetention)

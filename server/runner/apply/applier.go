@@ -72,8 +72,6 @@ type Applier struct {
 	common   commonEnds
 	// isClusterLog says that a cluster has written the appends that are being applied: see noteCut.
 	isClusterLog bool
-	// hasOlderMembers says that the cluster has a member of an earlier release. It is kept current only while startOfCell needs it.
-	hasOlderMembers bool
 	// timeTopic is the id of catalog.TimeTopic, once the log has it.
 	timeTopic log.TopicID
 	// lastTime is the time of the last append, or zero before the first.
@@ -163,7 +161,6 @@ func (a *Applier) CountNextTick(entries []log.Entry, records int64) int {
 	}
 	var awaited *workers.Job
 	a.temporal.refresh(a.o)
-	a.hasOlderMembers = a.temporal.leastRetention > 0 && log.LevelOf(a.o.Log) <= log.LevelChecked
 	a.common.refresh(a.o, a.o.Replicated || a.isClusterLog)
 	hasTemporalEvents := false
 	room := int64(a.o.Memory.Limit() / tickShare) // bytes of decoded rows that the tick may still take

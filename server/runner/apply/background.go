@@ -129,13 +129,12 @@ func (a *Applier) deferRejected(stream *catalog.Relation) {
 	a.deferred.add(a.o.Catalog.Current(), stream, false)
 }
 
-// mayFallBehind reports whether the append at a Position may start background writes of tables. It returns false in three cases:
+// mayFallBehind reports whether the append at a Position may start background writes of tables. It returns false in two cases:
 //
 //   - The append is replayed. Nothing would be gained, because no client waits for a single append.
-//   - The cluster has a member of an earlier release. That member may copy the heap, and would not know that it lacks the unfinished writes.
 //   - A shard is being split, during which splitHeap may write any table.
 func (a *Applier) mayFallBehind(at log.Position) bool {
-	return a.replayEnd.Less(at) && log.LevelOf(a.o.Log) > log.LevelChecked && !a.isSplitting(at)
+	return a.replayEnd.Less(at) && !a.isSplitting(at)
 }
 
 // findUsedRelations returns one set for each table that the given appends write. The set has the relations that applying those changes may

@@ -76,12 +76,7 @@ func (f *circuitFile) serialize(fs vfs.FS, c Circuit) error {
 	if f.packs == nil {
 		f.packs = f.previous.pieces.beginNext(fs, f.path+packsSuffix)
 	}
-	var out io.Writer = f.packs
-	if c.IsForOlderMembers {
-		// The wrapper hides the methods of processors.Splicer, so that the circuit writes the plain format that earlier releases can read.
-		out = struct{ io.Writer }{out}
-	}
-	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(out) }); err != nil || !f.evicted {
+	if err := errs.Guard(func() error { return c.Program.Circuit.Checkpoint(f.packs) }); err != nil || !f.evicted {
 		return err
 	}
 	return c.Store.Checkpoint(f.path + storeSuffix)

@@ -29,9 +29,6 @@ type Circuit struct {
 	Definitions []*catalog.Relation
 	// Progress has the encoded event times (ivm.Progress.Times) from which the view's state can be rebuilt if its file is lost. It may be nil.
 	Progress []byte
-	// IsForOlderMembers asks for the state in its plain serialized form, without references to parts that were saved in advance
-	// (processors.Splicer). It is set if a cluster member that runs an earlier release may copy the checkpoint.
-	IsForOlderMembers bool
 	// LargeFrom lets tests lower the size (minIndexedBytes) from which only the changed pieces of a state are written.
 	LargeFrom limit.Bytes
 }
@@ -81,7 +78,7 @@ func (w *Writer) newFile(c Circuit) *circuitFile {
 // advance. Such operators hold most of any large state.
 func (w *Writer) NameOperators(c Circuit) {
 	f := w.newFile(c)
-	if f.unchanged || c.IsForOlderMembers || len(c.Program.Partitioned()) == 0 {
+	if f.unchanged || len(c.Program.Partitioned()) == 0 {
 		return
 	}
 	packs := f.previous.pieces.beginNext(w.fs, f.path+packsSuffix)

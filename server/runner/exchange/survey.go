@@ -126,8 +126,7 @@ func (e *exchange) exchangeReady(ctx context.Context, s *survey, ready []group) 
 		return err
 	}
 	list := e.findAnnouncements(s, ready)
-	// Watermarks are not announced in a cluster with members of an earlier release, which would ignore the announcements.
-	if list == nil || log.HasOlderMembers(e.Log) {
+	if list == nil {
 		return e.copyViews(ctx, s, ready, through)
 	}
 	at, err := e.appendCut(ctx, list)

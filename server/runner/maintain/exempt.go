@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -59,8 +58,6 @@ func listWithReaders(slow []slowView) []delta.RelationID {
 // longest step duration among them. For that duration, each view counts with the shorter of its last two steps, so that a single slow
 // step delays nothing.
 func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, blocking time.Duration) {
-	// No view is exempted while the cluster may have members of earlier releases, which ignore exemptions.
-	mayExempt := log.LevelOf(s.o.Log) > log.LevelChecked
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for k := range s.eachAwake {
@@ -73,7 +70,7 @@ func (s *scheduler) findSlowViews(interval time.Duration) (slow []slowView, bloc
 			continue
 		}
 		found := taskSet{}
-		isExemptible := mayExempt && s.addWithReaders(found, k)
+		isExemptible := s.addWithReaders(found, k)
 		// A backfill exists only on this member, so it cannot be in the list that all members share.
 		isReadByBackfill := slices.ContainsFunc(s.mu.backfills, func(backfill *task) bool { return found[backfill] })
 		if isExemptible && !isReadByBackfill {

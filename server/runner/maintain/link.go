@@ -35,12 +35,12 @@ func (r *Views) Checkpoint(ctx context.Context) error {
 // they may be after a crash.
 //
 // If isAligned is set, the views and the column store are exactly at that Position instead, as a shard that is being split needs them. No
-// ticks are then applied while the slowest view catches up. The same holds while members of an earlier release may receive the files.
+// ticks are then applied while the slowest view catches up.
 func (r *Views) Link(ctx context.Context, to Folders, isAligned bool) (from log.Position, err error) {
 	if err := r.Checkpoint(ctx); err != nil {
 		return from, err
 	}
-	if !isAligned && !r.o.HasOlderMembers() {
+	if !isAligned {
 		return r.o.linkNewest(to)
 	}
 	// The first checkpoint has left little for this one to write.

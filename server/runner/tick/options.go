@@ -111,9 +111,6 @@ type Options struct {
 	BeforeStep func(context.Context, delta.RelationID)
 	// Sizes are the thresholds at which circuits divide their work. The default depends on Memory.
 	Sizes circuit.Sizes
-	// OlderMembers reports whether the cluster may have members that run an earlier release. Checkpoints must then stay readable for that
-	// release, which supports partitioned state in fewer kinds of operators. OlderMembers may be nil.
-	OlderMembers func() bool
 	// AskMembers returns what the members of a cluster have last reported to the leader. It may be nil.
 	AskMembers func() Members
 	// RecoveryPatience is how long a starting server waits for its views to recover before it serves the tables without them. 0 means that
@@ -150,9 +147,6 @@ const (
 // MayFollow reports whether another node may be the one that writes the log. If so, this node cannot rely on appending a record itself, for
 // example in order to get a new tick.
 func (o *Options) MayFollow() bool { return o.Replicated || o.MarkTime == nil }
-
-// HasOlderMembers returns the result of OlderMembers, or false if that is nil.
-func (o *Options) HasOlderMembers() bool { return o.OlderMembers != nil && o.OlderMembers() }
 
 // RetryWhile calls do until it succeeds, or fails with an error for which isRetryable returns false. It is for temporary shortages, such as of file
 // descriptors or disk space. It reports the first failure to Delayed.

@@ -37,7 +37,7 @@ func (o *Env) circuitPiece() limit.Bytes {
 
 func (o *Env) circuitSizes() circuit.Sizes {
 	s := circuit.Sizes{Piece: o.circuitPiece()}
-	if o.Memory.Limit() >= partitionShare*minPartitionedBytes && !o.HasOlderMembers() {
+	if o.Memory.Limit() >= partitionShare*minPartitionedBytes {
 		s.Partition = minPartitionedBytes
 	}
 	return cmp.Or(o.Sizes, s)

@@ -131,7 +131,7 @@ func (k *Task) reserve(size limit.Bytes) (fits bool) {
 
 func (v *view) describeCircuit() checkpoint.Circuit {
 	return checkpoint.Circuit{View: v.rel.ID, Program: v.program, StateVersion: v.stateVersion, Store: v.store,
-		IsForOlderMembers: v.o.HasOlderMembers(), LargeFrom: v.o.Sizes.Partition}
+		LargeFrom: v.o.Sizes.Partition}
 }
 
 // NameOperators registers the view's partitioned operators with a checkpoint, which can then save their state while the view keeps running.

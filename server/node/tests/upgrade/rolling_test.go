@@ -25,10 +25,8 @@ import (
 
 const moduleRoot = "../../../.."
 
-// withClusters has the releases whose clusters upgrade one member at a time, each with the definitions that it cannot read.
-var withClusters = map[string][]string{"2ea9ec983659": newDefinitions, "d78e690ce503": {
-	"CREATE TABLE strict (k text, id text) WITH (append_only, key = 'k', event_id = 'id', on_reused_id = 'refuse')",
-	"CREATE INDEX ON inserted (int2send(id::int2))"}}
+// previousRelease is the only one whose cluster upgrades one member at a time.
+const previousRelease = "5c19dcb8bcea"
 
 // buildRelease returns the program of a commit: the one that MIRACLEDB_RELEASED_COMMIT names, or else a build from the Git history.
 func buildRelease(t *testing.T, commit string) string {
@@ -123,14 +121,7 @@ func executeOnLeader(ctx context.Context, members []*member, statement string) e
 // A cluster of the released program takes the new program one member at a time, while SQL, HTTP and a Kafka producer write. Each member leads at
 // each stage, and changes definitions that the members of the other release must follow.
 func TestRollingUpgradeFromTheRelease(t *testing.T) {
-	for commit, unreadable := range withClusters {
-		hasKeyedStreams := commit != "2ea9ec983659"
-		t.Run(commit, func(t *testing.T) { upgradeCluster(t, buildRelease(t, commit), unreadable, hasKeyedStreams) })
-	}
-}
-
-func upgradeCluster(t *testing.T, released string, unreadables []string, hasKeyedStreams bool) {
-	current := testenv.Build(t, moduleRoot, "./cmd/miracledb")
+	released, current := buildRelease(t, previousRelease), testenv.Build(t, moduleRoot, "./cmd/miracledb")
 	members := []*member{newMember(t), newMember(t), newMember(t)}
 	members[1].join, members[2].join = members[0].cluster, members[0].cluster
 	for _, m := range members {
@@ -147,7 +138,7 @@ func upgradeCluster(t *testing.T, released string, unreadables []string, hasKeye
 		{table: "inserted", write: func(ctx context.Context, id int64) error {
 			return executeOnLeader(ctx, members, fmt.Sprintf("INSERT INTO inserted (id) VALUES (%d) ON CONFLICT DO NOTHING", id))
 		}},
-		{table: "posted", write: func(_ context.Context, id int64) error { // a follower forwards it, or redirects it to an earlier release
+		{table: "posted", write: func(_ context.Context, id int64) error { // a follower forwards it
 			body := fmt.Sprintf(`{"sql": "INSERT INTO posted VALUES (%d) ON CONFLICT DO NOTHING"}`, id)
 			if status, answer := fixture.Ask(members[id%3].http, "POST", "/v1/query", body); status != http.StatusOK {
 				return errors.New(answer)
@@ -158,17 +149,16 @@ func upgradeCluster(t *testing.T, released string, unreadables []string, hasKeye
 			return producer.ProduceSync(ctx, &kgo.Record{Topic: "produced", Value: fmt.Appendf(nil, `{"id": %d}`, id)}).FirstErr()
 		}},
 	}
-	if hasKeyedStreams {
-		define("CREATE TABLE events (k text, event text, id bigint) WITH (append_only, partitions = 4, key = 'k', event_id = 'event')")
-		writers = append(writers, &writer{table: "(SELECT id FROM events WHERE id > 0 GROUP BY id HAVING count(*) = 5) whole", write: func(ctx context.Context, id int64) error {
-			// The append returns to its partitions, and the next one reuses an id for other content.
-			const events = "INSERT INTO events (k, event, id) SELECT n %% 3, concat(%[1]d, '.', n), %[2]d FROM generate_series(1, %[3]d) n"
-			if err := executeOnLeader(ctx, members, fmt.Sprintf(events, id, id, 5)); err != nil {
-				return err
-			}
-			return executeOnLeader(ctx, members, fmt.Sprintf(events, id, -id, 1))
-		}})
-	}
+	define(`CREATE TABLE events (k text, event text, id bigint) WITH (append_only, partitions = 4, key = 'k', event_id = 'event');
+		CREATE TABLE timed (id bigint, ts timestamptz) WITH (append_only, partitions = 2, event_time = 'ts', watermark = '1 second');
+		CREATE MATERIALIZED VIEW windows WITH (emit = 'on_window_close') AS SELECT window_start, count(*) FROM tumble(timed, ts, '1 second') GROUP BY 1`)
+	writers = append(writers, &writer{table: "(SELECT id FROM events GROUP BY id HAVING count(*) = 5) whole", write: func(ctx context.Context, id int64) error {
+		return executeOnLeader(ctx, members, fmt.Sprintf("INSERT INTO events (k, event, id) SELECT n %% 3, concat(%[1]d, '.', n), %[1]d FROM generate_series(1, 5) n", id))
+	}}, &writer{table: "(SELECT DISTINCT id FROM timed) once", write: func(ctx context.Context, id int64) error {
+		// The releases differ on a silent partition and on an event from the future, but all members must close the same windows.
+		at := time.Now().Add(time.Duration(id%50/49) * 2 * time.Minute).Format(time.RFC3339Nano)
+		return producer.ProduceSync(ctx, &kgo.Record{Topic: "timed", Key: []byte("k"), Value: fmt.Appendf(nil, `{"id": %d, "ts": %q}`, id, at)}).FirstErr()
+	}})
 	ctx, stopWriting := context.WithCancel(t.Context())
 	var writing sync.WaitGroup
 	defer writing.Wait()
@@ -184,14 +174,10 @@ func upgradeCluster(t *testing.T, released string, unreadables []string, hasKeye
 				return exec.Command(current, "cluster", "transfer", fmt.Sprint(leader), "--server", "http://"+members[leader-1].http).Run() == nil
 			})
 			awaitProgress(t, writers)
-			for _, unreadable := range unreadables {
+			for _, unreadable := range newDefinitions {
 				if stage < len(members)-1 && executeOnLeader(t.Context(), members, unreadable) == nil {
 					t.Fatalf("a cluster with the earlier release accepts %s", unreadable)
 				}
-			}
-			isLeaderUpgraded := leader <= stage+1
-			if stage < len(members)-1 && isLeaderUpgraded && executeOnLeader(t.Context(), members, correctedDefinition) == nil {
-				t.Fatalf("an upgraded leader of the earlier release's members accepts %s", correctedDefinition)
 			}
 			define(fmt.Sprintf(`CREATE TABLE t%[1]d_%[2]d (id int PRIMARY KEY, v int); INSERT INTO t%[1]d_%[2]d VALUES (1, 1), (2, 2);
 				CREATE UNIQUE INDEX ON t%[1]d_%[2]d (v) WHERE v > 0; TRUNCATE t%[1]d_%[2]d; INSERT INTO t%[1]d_%[2]d VALUES (2, 1)`, stage, leader))
@@ -203,31 +189,15 @@ func upgradeCluster(t *testing.T, released string, unreadables []string, hasKeye
 	stopWriting()
 	writing.Wait()
 	for _, m := range members {
-		checkRows(t, m, writers, hasKeyedStreams)
+		checkRows(t, m, writers)
 	}
 	for _, definition := range newDefinitions {
 		define(definition)
 	}
-	define(correctedDefinition)
 }
-
-// correctedDefinition is read by every release, but may get other rows in an earlier one.
-const correctedDefinition = "CREATE MATERIALIZED VIEW tails AS SELECT right('text', id::int) FROM inserted"
 
 // newDefinitions are refused until every member can read them.
-var newDefinitions = []string{
-	"CREATE TABLE marks (at pg_lsn)",
-	"CREATE TABLE secrets (s text); CREATE INDEX ON secrets (encrypt(s::bytea, 'k', 'aes'))",
-	"CREATE VIEW mark AS SELECT pg_current_wal_lsn()::text",
-	"CREATE FUNCTION one() RETURNS int RETURN 1",
-	"CREATE AGGREGATE product(numeric) (SFUNC = numeric_mul, STYPE = numeric)",
-	"CREATE TYPE pair AS (a int, b int)",
-	"CREATE TABLE flags (bits bit(8))",
-	"CREATE TABLE quiet (n int); CREATE TRIGGER z BEFORE UPDATE ON quiet FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger()",
-	"CREATE TABLE documents (d jsonb CHECK (d @? '$.id'))",
-	"CREATE TABLE numbers (n bigint CHECK (int8send(n) <> ''))",
-	"CREATE TABLE squares (n numeric CHECK (numeric_mul(n, n) > 0))",
-}
+var newDefinitions = []string{}
 
 func awaitProgress(t *testing.T, writers []*writer) {
 	for _, w := range writers {
@@ -237,16 +207,13 @@ func awaitProgress(t *testing.T, writers []*writer) {
 }
 
 // checkRows compares a member's rows with what was acknowledged.
-func checkRows(t *testing.T, m *member, writers []*writer, hasKeyedStreams bool) {
+func checkRows(t *testing.T, m *member, writers []*writer) {
 	c, err := pgx.Connect(t.Context(), "postgres://miracledb@"+m.pg+"/miracledb?sslmode=disable")
 	fixture.MustSucceed(t, err)
 	defer func() { _ = c.Close(t.Context()) }()
 	for _, w := range writers {
 		acknowledged := fmt.Sprint(w.acknowledged.Load())
 		nodetest.Eventually(t, c, "SELECT count(*) FROM "+w.table+" WHERE id <= "+acknowledged, acknowledged)
-	}
-	if hasKeyedStreams {
-		nodetest.Expect(t, c, "SELECT count(*) FROM events WHERE id < 0", "0")
 	}
 	nodetest.Eventually(t, c, "SELECT (TABLE counts) = (SELECT count(*) FROM produced), count(*) = count(DISTINCT n) FROM inserted", "t|t")
 	for stage := range 3 {
@@ -257,17 +224,13 @@ func checkRows(t *testing.T, m *member, writers []*writer, hasKeyedStreams bool)
 }
 
 func TestReleaseRefusesAnUpgradedDirectory(t *testing.T) {
-	for commit := range withClusters {
-		t.Run(commit, func(t *testing.T) {
-			released, s := buildRelease(t, commit), nodetest.Start(t)
-			s.Stop(t)
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			defer cancel()
-			const free = "127.0.0.1:0"
-			out, _ := exec.CommandContext(ctx, released, "serve", "--data", s.Data, "--pg", free, "--kafka", free, "--http", free).CombinedOutput()
-			if !strings.Contains(string(out), "Start a newer miracledb") {
-				t.Errorf("the release says: %s", out)
-			}
-		})
+	released, s := buildRelease(t, previousRelease), nodetest.Start(t)
+	s.Stop(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	const free = "127.0.0.1:0"
+	out, _ := exec.CommandContext(ctx, released, "serve", "--data", s.Data, "--pg", free, "--kafka", free, "--http", free).CombinedOutput()
+	if !strings.Contains(string(out), "Start a newer miracledb") {
+		t.Errorf("the release says: %s", out)
 	}
 }

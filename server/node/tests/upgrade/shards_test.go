@@ -29,9 +29,9 @@ func connectToWriter(t *testing.T, members []*member) (conn *pgx.Conn) {
 	return conn
 }
 
-// The release pauses the exchange of a busy view that no member uses. An upgraded member must get that view's rows from the old writer.
-func TestShardsOfTheReleaseResumeTheirViews(t *testing.T) {
-	released, current := buildRelease(t, "d78e690ce503"), testenv.Build(t, moduleRoot, "./cmd/miracledb")
+// A merged view goes on while members of both releases take turns as the writer.
+func TestRollingUpgradeOfShards(t *testing.T) {
+	released, current := buildRelease(t, previousRelease), testenv.Build(t, moduleRoot, "./cmd/miracledb")
 	kafka, name := kafkatest.Borrow(t), "db-"+strings.ToLower(rand.Text()[:8])
 	// Releases do not answer each other's queries, so each needs a replica of every shard.
 	members := []*member{newMember(t), newMember(t), newMember(t), newMember(t)}
@@ -48,10 +48,6 @@ func TestShardsOfTheReleaseResumeTheirViews(t *testing.T) {
 	nodetest.Exec(t, conn, "CREATE TABLE hits (page int) WITH (append_only, partitions = 2, shard_key = '_partition')")
 	nodetest.Eventually(t, conn, "SELECT count(*) FROM hits", "0")
 	nodetest.Exec(t, conn, "CREATE MATERIALIZED VIEW pages AS SELECT page, count(*) AS n FROM hits GROUP BY 1", insert)
-	nodetest.Until(t, "the release to pause the view", func() bool {
-		records := kafka.Read("__partials." + name)
-		return len(records) > 0 && strings.Contains(string(records[len(records)-1].Value), fmt.Sprintf("%x", `"paused":true`))
-	})
 
 	for _, m := range first {
 		m.start(t, current)
@@ -68,7 +64,6 @@ func TestShardsOfTheReleaseResumeTheirViews(t *testing.T) {
 	nodetest.Exec(t, conn, insert)
 	awaitCount(2)
 
-	const byKey = "CREATE MATERIALIZED VIEW by_key WITH (shard_key = 'page') AS SELECT page, count(*) AS n FROM hits GROUP BY 1"
 	for _, m := range last {
 		m.stop(t)
 		m.flags = append(m.flags, "--follow")
@@ -77,15 +72,11 @@ func TestShardsOfTheReleaseResumeTheirViews(t *testing.T) {
 	conn = connectToWriter(t, first)
 	nodetest.Exec(t, conn, insert)
 	awaitCount(3)
-	nodetest.Refused(t, conn, byKey, "0A000")
 
 	for _, m := range last {
 		m.stop(t)
 		m.start(t, current)
 	}
-	nodetest.Until(t, "a view with a shard key", func() bool {
-		_, err := conn.Exec(t.Context(), byKey)
-		return err == nil
-	})
-	nodetest.Expect(t, conn, "SELECT count(*), sum(n) FROM by_key", "600|1800")
+	nodetest.Exec(t, conn, insert)
+	awaitCount(4)
 }
