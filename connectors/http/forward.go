@@ -13,6 +13,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/connectors/fault"
+	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql"
 )
@@ -23,9 +24,6 @@ const (
 	// answerGrace is how long a forwarded request outlasts its context. When this node is elected, the old leader's answer is under way.
 	answerGrace = 150 * time.Millisecond
 )
-
-// proxyHeaders are the headers from which the leader learns, as the follower did, whether a request has passed a proxy.
-var proxyHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
 
 type arrivedKey struct{}
 
@@ -89,7 +87,7 @@ func rewriteForLeader(p *httputil.ProxyRequest) {
 		p.Out.Header.Del(name)
 	}
 	arrived, _ := p.In.Context().Value(arrivedKey{}).(http.Header)
-	for _, name := range proxyHeaders {
+	for _, name := range identity.Forwarding {
 		if values, ok := arrived[name]; ok {
 			p.Out.Header[name] = values
 		}

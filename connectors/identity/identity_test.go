@@ -21,6 +21,8 @@ type properties struct {
 	now *log.Properties
 }
 
+func (*properties) End() log.Position { return log.Position{} }
+
 func (p *properties) Properties() *log.Properties {
 	p.Lock()
 	defer p.Unlock()
@@ -107,6 +109,11 @@ func TestWhoComesIn(t *testing.T) {
 	d.want(d.ask("198.51.100.9", "GET", "/x", ""), 200, "miracledb")
 	d.want(d.ask(there, "GET", "/x", ""), 403, "miracledb user create")
 	d.want(d.ask(here, "GET", "/x", "", "X-Forwarded-For: 127.0.0.1"), 403, "through a proxy")
+	for _, header := range Forwarding {
+		d.want(d.ask(here, "GET", "/x", "", header+": 192.0.2.7"), 403, "through a proxy")
+	}
+	d.want(d.ask(here, "GET", "/x", "", right), 401, `role \"ann\" does not exist`)
+	d.want(d.ask(here, "POST", "/v1/login", `{"user":"ann","password":"x"}`), 401, "psql -U miracledb")
 	d.want(d.ask(there, "GET", "/healthz", ""), 200, "")
 	d.want(d.ask(there, "GET", "/readyz", ""), 200, "")
 

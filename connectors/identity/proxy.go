@@ -9,8 +9,12 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-// forwarding are the headers that proxies add. Whoever sends one is not on this machine, or does not want to be.
-var forwarding = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
+// Forwarding are the headers that proxies, tunnels and load balancers add. Whoever sends one is not on this machine, or does not want to be.
+var Forwarding = []string{
+	"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Port", "X-Forwarded-Prefix", "X-Forwarded-Proto", "X-Forwarded-Scheme",
+	"X-Forwarded-Server", "X-Forwarded-Ssl", "X-Original-Forwarded-For", "X-Real-Ip", "X-Client-Ip", "X-Cluster-Client-Ip", "True-Client-Ip",
+	"Cf-Connecting-Ip", "Cdn-Loop", "Fastly-Client-Ip", "Fly-Client-Ip", "X-Envoy-External-Address",
+}
 
 // thisMachine is the default of Options.Proxies.
 var thisMachine = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}
@@ -24,12 +28,12 @@ func (d *handler) trusts(a netip.Addr) bool {
 func (d *handler) visit(r *http.Request) (access.Visit, access.Client) {
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
 	v := access.Visit{Listener: ListenerName, From: peer.Addr()}
-	if !slices.ContainsFunc(forwarding, func(name string) bool { return len(r.Header[name]) > 0 }) {
+	if !slices.ContainsFunc(Forwarding, func(name string) bool { return len(r.Header[name]) > 0 }) {
 		return v, access.Client{Address: peer, TLS: r.TLS}
 	}
 	v.Proxy = v.From
 	if !d.trusts(v.From) {
-		for _, name := range forwarding {
+		for _, name := range Forwarding {
 			r.Header.Del(name)
 		}
 		return v, access.Client{Address: peer, TLS: r.TLS}

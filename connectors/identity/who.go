@@ -101,6 +101,9 @@ func authorization(r *http.Request) string {
 // byPassword lets in who knows a user's password, or who needs none.
 func (d *handler) byPassword(ctx context.Context, v access.Visit, name, password string) (visitor, error) {
 	v.Name = name
+	if err := d.o.Gate.RefuseUnknown(v); err != nil {
+		return visitor{}, unknown{err}
+	}
 	if role, open := d.o.Gate.Identify(v); open {
 		return visitor{role: role, by: "machine", visit: v}, asUnknown(role.MayLogin())
 	}

@@ -46,8 +46,8 @@ func newVerify(t features.Tools) *cobra.Command {
 		Long: `verify reads the output of log_root, log_proof, log_consistency or zk prove from FILE or standard input, and prints what it proves. It
 works offline, and trusts only the log's public key and, for claims about hidden amounts, the set-up's verifying key. Get those from the
 operator and from a contributor to the set-up, not from the sender of the proof.`,
-		Example: `  psql -Atc "SELECT key FROM log_root('payments')" > payments.key
-  psql -Atc "SELECT log_proof('payments', 0, 17)" > proof.json
+		Example: `  psql -h 127.0.0.1 -U miracledb -Atc "SELECT key FROM log_root('payments')" > payments.key
+  psql -h 127.0.0.1 -U miracledb -Atc "SELECT log_proof('payments', 0, 17)" > proof.json
   miracledb zk verify proof.json --key payments.key
   miracledb zk verify since.json --key payments.key --earlier monday.root
   miracledb zk verify sum.json --key payroll.key --setup verifying.key`,

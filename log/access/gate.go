@@ -81,14 +81,32 @@ func (g *Gate) Near(a netip.Addr) bool {
 // near reports whether a client counts as local: its address is Near, and it does not come through a proxy.
 func (g *Gate) near(v Visit) bool { return !v.Proxy.IsValid() && g.Near(v.From) }
 
-// Identify returns the role for a visitor's name, or nil. open is true if the visitor need not authenticate. For a local client, an empty or
-// unknown name means the bootstrap role as long as that has no password, so a laptop needs no set-up.
+// Identify returns the role for a visitor's name, or nil. open is true if the visitor need not authenticate. A local client without a name is
+// the bootstrap role as long as that has no password, so a laptop needs no set-up.
 func (g *Gate) Identify(v Visit) (role *Role, open bool) {
 	now, near := g.Store.Current(), g.near(v)
-	if role = now.Role(v.Name); role == nil && near && now.Role(Bootstrap).Password == nil {
+	role = now.Role(v.Name)
+	if v.Name == "" && g.admitsNameless(now, v) {
 		role = now.Role(Bootstrap)
 	}
 	return role, near && role != nil && role.Password == nil
+}
+
+func (g *Gate) admitsNameless(now *Snapshot, v Visit) bool {
+	return g.near(v) && now.Role(Bootstrap).Password == nil
+}
+
+// RefuseUnknown refuses and audits a name that no role has, if the visitor could list the roles anyway. Any other visitor must not learn
+// which roles exist, and is refused by the check of its password. Errors: 28P01.
+func (g *Gate) RefuseUnknown(v Visit) error {
+	now := g.Store.Current()
+	if v.Name == "" || now.Role(v.Name) != nil || !g.admitsNameless(now, v) {
+		return nil
+	}
+	err := errs.SQL(codes.InvalidPassword, "role %q does not exist", v.Name).
+		WithHint("Log in as %s, as in `psql -U %[1]s`. CREATE USER adds other roles.", Bootstrap)
+	g.Failed(v, err)
+	return err
 }
 
 // Closed refuses a remote client while no role has a password, with a hint on how to set one. Otherwise it returns nil. Errors: 28000.

@@ -50,6 +50,11 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
+	if !c.untrusted {
+		if err := gate.RefuseUnknown(v); err != nil {
+			return nil, c.fatal(err)
+		}
+	}
 	role, open := gate.Identify(v) // The result open is true if this client needs no password.
 	audited := false
 	// c.untrusted is set if another node relays the connection, and requires credentials from this client's address.

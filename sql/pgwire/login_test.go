@@ -82,7 +82,8 @@ func TestPsqlLogin(t *testing.T) {
 		login("gone", "x", more, `the password of role "gone" has expired`)
 		login("staff", "x", more, `role "staff" is not permitted to log in`)
 	}
-	login("nobody", "other", plain, "miracledb|UTC") // from here an unknown name means miracledb, as long as that has no password
+	login("nobody", "other", plain, `role "nobody" does not exist`)
+	login("nobody", "", plain, "psql -U miracledb")
 	login("free", "", plain, "free|UTC")
 	login("ann", "", "sslmode=require sslcert="+clientCert+" sslkey="+clientKey, "ann|Asia/Tokyo")
 	login("few", "", "sslmode=require sslcert="+clientCert+" sslkey="+clientKey, "no password supplied")
