@@ -3,6 +3,7 @@ package feed
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -17,8 +18,8 @@ type subject struct {
 	meaning    string
 	// since is the Position from which the text has had this meaning. A token from before it describes the rows of another definition.
 	since log.Position
-	// mirror is set if the subscribers keep a copy of a view of events. Unlike subscribers that only follow its new events, they must be
-	// told when its rows are replaced.
+	// mirror is set if the subscribers keep a copy of a keyed stream or of a view of events. Unlike subscribers that only follow the new
+	// events, they must be told when rows are erased or replaced.
 	mirror bool
 }
 
@@ -59,7 +60,7 @@ func (f *Feed) plan(ctx context.Context, request Request) (*result, log.Position
 			return nil, at, err
 		}
 		d := &definition{subject: subject{user: request.User, text: request.Query, meaning: query.Meaning()}, request: request, catalog: f.o.Catalog, query: query}
-		d.mirror = request.Snapshot && f.o.isViewOfEvents(query.Relation())
+		d.mirror = request.Snapshot && (query.Relation().Events != nil || f.o.isViewOfEvents(query.Relation()))
 		// A plan made while the definition changed, even between two records of one transaction, may be of either.
 		if d.since = d.redefinedAt(); d.since.IsZero() || d.since.Less(before.Position()) || f.o.Catalog.Current() == before {
 			r, err := newResult(ctx, &f.o, d)
@@ -74,11 +75,22 @@ func (d *definition) redefinedAt() log.Position {
 		types = append(types, c.Type)
 	}
 	relations, path := d.query.Named()
-	redefined, retyped := d.catalog.Redefined(relations, path, types), d.catalog.Retyped(d.query.Computed())
-	if redefined.Less(retyped) {
-		return retyped
+	return later(later(d.catalog.Redefined(relations, path, types), d.catalog.Retyped(d.query.Computed())), d.erasedAt())
+}
+
+// erasedAt returns the Position of the last erasure from a keyed stream whose subscribers keep its rows, or zero. A stream sends no
+// deletions, so they need a new snapshot.
+func (d *definition) erasedAt() log.Position {
+	rel := d.query.Relation()
+	if !d.mirror || rel.Events == nil {
+		return log.Position{}
 	}
-	return redefined
+	for _, e := range slices.Backward(d.catalog.Erasures()) {
+		if e.Topic == rel.Topic {
+			return e.At
+		}
+	}
+	return log.Position{}
 }
 
 // valid fails when the user may not follow the query any more, and with NotFound when the query has another definition. The catalog is never

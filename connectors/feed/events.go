@@ -178,7 +178,7 @@ func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log
 // readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
 // their subscribers hold no rows that would have to change.
 func (r *result) readableSince() log.Position {
-	vacated := r.o.Catalog.Vacated(r.rel)
+	vacated := later(r.o.Catalog.Vacated(r.rel), r.erasedAt())
 	if r.rel.Events != nil || r.followsView || r.request.Follow || r.since.Less(vacated) {
 		return vacated
 	}

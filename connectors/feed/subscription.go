@@ -70,7 +70,7 @@ func (s *Subscription) run(ctx context.Context, send func(...*Batch) error) erro
 
 // followsEvents reports whether the subscriber only follows events and keeps no rows, so that a new definition changes nothing that it has.
 func (s *Subscription) followsEvents() bool {
-	return s.request.Follow || s.result.rel.Events != nil && !s.request.Snapshot || s.result.followsView
+	return s.request.Follow || s.result.rel.Events != nil && !s.result.mirror || s.result.followsView
 }
 
 // reopen plans the query again, for the events after the last that was sent.

@@ -96,7 +96,7 @@ func InSnapshot(token string) bool { return strings.Contains(token, ".s.") }
 // role, its mark lets only that role resume from it.
 const MarkSeparator = version.MarkSeparator
 
-// mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a view of events.
+// mirrorMark ends the tokens of a subscriber that has begun with the snapshot of a keyed stream or of a view of events.
 const mirrorMark = MarkSeparator + "rows"
 
 // sourceMark and a relation's ID end the tokens of a subscriber with Request.Follow. Under another definition, its query may read the

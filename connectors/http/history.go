@@ -53,8 +53,11 @@ type noted struct {
 	entry *historyEntry // nil: the user's history is cleared
 }
 
-// note keeps a query for its user.
+// note keeps a query for its user. The text of an erasure is not kept, because it has the erased key.
 func (h *historian) note(user string, e *historyEntry) {
+	if strings.Contains(strings.ToLower(e.SQL), "erase_key") {
+		return
+	}
 	if redacted := access.Redact(e.SQL); redacted != e.SQL {
 		e.SQL = redacted
 		e.Error, _, _ = strings.Cut(e.Error, " at or near ") // a syntax error quotes the statement

@@ -62,17 +62,17 @@ func (r *run) erase(o Operation) error {
 
 // erasureStatus is the result of erasure_status().
 type erasureStatus struct {
-	Complete  bool
+	Purged    bool
 	Pending   json.RawMessage
 	Unreached []struct{ Kind string }
 }
 
 // mayKeepValues reports whether a data directory may still have the erased values.
 func (s erasureStatus) mayKeepValues() bool {
-	return !s.Complete || slices.ContainsFunc(s.Unreached, func(c struct{ Kind string }) bool { return c.Kind != "backup" })
+	return !s.Purged || slices.ContainsFunc(s.Unreached, func(c struct{ Kind string }) bool { return c.Kind != "backup" })
 }
 
-// checkErasures waits until all erasures are complete, and searches all files for the values that they have reached.
+// checkErasures waits until all erasures are purged, and searches all files for the values that they have reached.
 func (r *run) checkErasures(at *server) error {
 	// An erasure waits for publications, and that of a failing view waits until its rows are corrected.
 	if len(r.erasures.notes) > 0 && r.model.worlds[0].of("definitions")["fragile"] != nil {
@@ -130,7 +130,7 @@ func (r *run) awaitErasure(at *server, id string) (status erasureStatus, err err
 			}
 			time.Sleep(5 * time.Second)
 		}
-		if !status.Complete {
+		if !status.Purged {
 			return violation("an erasure completes", "erasure %s waits for %s", id, status.Pending)
 		}
 		return nil

@@ -59,10 +59,14 @@ func (p *Procedures) eraseKey(args []row.Value) (row.Value, error) {
 	}
 	e := p.newErasure(w.Relation, key)
 	prefix := rows.AppendOrderedKey(nil, w.Relation, w.Relation.ErasableKey(), key)
+	before := p.s.Begin().Count()
 	if err := p.erase(ctx, w, []*catalog.Erasure{e}, prefix, false); err != nil {
 		return row.Null, err
 	}
-	return row.NewInt(int64(e.ID)), w.End(ctx)
+	if err := w.End(ctx); err != nil {
+		return row.Null, err
+	}
+	return row.NewInt(int64(e.ID)), p.eraseCascaded(ctx, w.Relation, e, before)
 }
 
 // newErasure returns the erasure of a key. An erasure stores only a digest of the key. Old records were written under earlier definitions
@@ -144,29 +148,44 @@ func (p *Procedures) parseKey(rel *catalog.Relation, v row.Value) (key row.Row, 
 // erase deletes the rows of some keys and records their erasures. The heap's keys of those rows begin with prefix, which may be empty.
 // atStart is set for the erasures that a restored server repeats.
 func (p *Procedures) erase(ctx context.Context, w *write.Table, erasures []*catalog.Erasure, prefix []byte, atStart bool) error {
-	rel, byDigest := w.Relation, map[log.KeyDigest]*catalog.Erasure{}
-	for _, e := range erasures {
-		byDigest[e.Digest] = e
-		for _, name := range p.o.Purges.Backups() {
-			e.Unreached = append(e.Unreached, catalog.Copy{Kind: "backup", Name: name})
-		}
-	}
-	if err := p.findRecords(ctx, w, byDigest); err != nil {
+	byDigest, err := p.findCopies(ctx, w, erasures)
+	if err != nil {
 		return err
 	}
-	err := w.Erase(ctx, prefix, func(key []byte) bool {
-		e := byDigest[rows.DigestOfKey(rel, key)]
+	err = w.Erase(ctx, prefix, func(key []byte) bool {
+		e := byDigest[rows.DigestOfKey(w.Relation, key)]
 		if e != nil {
 			e.Rows++
 		}
 		return e != nil
 	})
-	for i := 0; i < len(erasures) && err == nil; i++ {
-		if err = p.changer.RecordErasure(ctx, rel, erasures[i], atStart); err == nil {
-			p.s.Audit("erasure", fmt.Sprintf("erasure %d of a key of %s.%s", erasures[i].ID, rel.Schema, rel.Name))
+	if err != nil {
+		return err
+	}
+	return p.record(ctx, w.Relation, erasures, atStart)
+}
+
+// findCopies notes the backups and the rejected records with each erasure, and returns the erasures by their digests.
+func (p *Procedures) findCopies(ctx context.Context, w *write.Table, erasures []*catalog.Erasure) (map[log.KeyDigest]*catalog.Erasure, error) {
+	byDigest := map[log.KeyDigest]*catalog.Erasure{}
+	for _, e := range erasures {
+		byDigest[e.Digest] = e
+		for _, name := range p.o.Purges.Backups() {
+			e.NoteUnreached("backup", name)
 		}
 	}
-	return err
+	return byDigest, p.findRecords(ctx, w, byDigest)
+}
+
+// record adds erasures to the transaction and to the audit log.
+func (p *Procedures) record(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure, atStart bool) error {
+	for _, e := range erasures {
+		if err := p.changer.RecordErasure(ctx, rel, e, atStart); err != nil {
+			return err
+		}
+		p.s.Audit("erasure", fmt.Sprintf("erasure %d of a key of %s.%s", e.ID, rel.Schema, rel.Name))
+	}
+	return nil
 }
 
 // findRecords notes the rejected records of each key with its erasure. It fails if a key may have a record in an open Kafka transaction,
@@ -212,6 +231,11 @@ func (p *Procedures) EraseAgain(ctx context.Context, rel *catalog.Relation, eras
 			return err
 		}
 		return p.s.Commit(ctx)
+	}
+	for _, child := range p.s.Catalog().Referring(rel.ID) { // The restored rows that refer to a key may be others than those erased with it.
+		for _, e := range erasures {
+			e.NoteUnreached(referencingTable, child.Schema+"."+child.Name)
+		}
 	}
 	w, err := p.lockToErase(ctx, int64(rel.ID))
 	if err == nil {

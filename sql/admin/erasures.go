@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"sync"
 	"time"
 
@@ -43,6 +44,7 @@ type erasureState struct {
 	Role      string           `json:"role"`
 	Rows      int64            `json:"rows"`
 	Complete  bool             `json:"complete"`
+	Purged    bool             `json:"purged"`
 	Pending   []PurgeProgress  `json:"pending"`
 	Unreached []catalog.Copy   `json:"unreached"`
 }
@@ -55,16 +57,34 @@ func (p *Procedures) erasureStates(wanted func(*catalog.Erasure) bool) (list []e
 			continue
 		}
 		st := erasureState{ID: e.ID, Relation: e.Of.Schema + "." + e.Of.Name, Position: e.At.String(), Time: time.Unix(0, e.Time).In(p.s.Location()), Role: e.Role,
-			Rows: e.Rows, Pending: []PurgeProgress{}, Unreached: append([]catalog.Copy{}, e.Unreached...)}
+			Rows: e.Rows, Pending: []PurgeProgress{}, Unreached: p.unreached(e)}
 		for _, part := range progress() {
 			if part.Through.Less(e.At) {
 				st.Pending = append(st.Pending, PurgeProgress{Member: part.Member, Part: part.Part, Reason: part.Reason})
 			}
 		}
-		st.Complete = len(st.Pending) == 0
+		st.Purged = len(st.Pending) == 0
+		st.Complete = st.Purged && len(st.Unreached) == 0
 		list = append(list, st)
 	}
 	return list
+}
+
+// unreached returns the copies that may still have data of an erased key. The query history is none once its earlier entries have expired.
+func (p *Procedures) unreached(e *catalog.Erasure) []catalog.Copy {
+	return slices.DeleteFunc(append([]catalog.Copy{}, e.Unreached...), func(c catalog.Copy) bool {
+		if c.Kind != catalog.QueryHistory {
+			return false
+		}
+		topic, ok := p.o.Log.Topic(c.Name)
+		if !ok {
+			return true
+		}
+		partition := log.Partition{Topic: topic.ID}
+		end, err := p.o.Log.EndAt(partition, e.At)
+		bounds, _ := p.o.Log.Bounds(partition) // If it fails, so does EndAt.
+		return err == nil && end <= bounds.Start
+	})
 }
 
 // erasureStatus is erasure_status(id). A role sees the erasures of the relations that it may erase from.

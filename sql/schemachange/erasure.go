@@ -44,21 +44,16 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 	}
 	snap := s.snapshot()
 	isErased := func(r *catalog.Relation) bool { return r.ID == rel.ID || r.Of == rel.ID }
-	unreached := func(kind, name string) {
-		if c := (catalog.Copy{Kind: kind, Name: name}); name != "" && !slices.Contains(e.Unreached, c) {
-			e.Unreached = append(e.Unreached, c)
-		}
-	}
 	kept := map[delta.RelationID]string{} // for each derived relation, why it is not computed again, or ""
 	derived := slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool { return !slices.ContainsFunc(snap.WithSources(r), isErased) })
 	for _, r := range derived {
 		kept[r.ID] = d.keptAs(r)
 		for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == r.ID }) {
-			unreached("published topic", m.Topic)
-			unreached("export", m.Table)
+			e.NoteUnreached("published topic", m.Topic)
+			e.NoteUnreached("export", m.Table)
 			if p := snap.PublicationByID(m.Publication); p.Endpoint != "" {
-				unreached("webhook", p.Name)
-				unreached("published topic", p.Options["dead_letter_topic"])
+				e.NoteUnreached("webhook", p.Name)
+				e.NoteUnreached("published topic", p.Options["dead_letter_topic"])
 			}
 		}
 	}
@@ -73,7 +68,7 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 			continue
 		}
 		if slices.ContainsFunc(snap.WithSources(view), func(r *catalog.Relation) bool { return kept[r.ID] != "" }) {
-			unreached(cmp.Or(kept[view.ID], "view of an unreached view"), view.Schema+"."+view.Name)
+			e.NoteUnreached(cmp.Or(kept[view.ID], "view of an unreached view"), view.Schema+"."+view.Name)
 		}
 		if kept[view.ID] == "" {
 			e.Views = append(e.Views, view.ID)
@@ -89,11 +84,8 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 		}
 		s.warn(codes.Warning, "the erased data may stay in views that cannot be computed again: %s; erasure_status() gives the reasons", strings.Join(names, ", "))
 	}
-	for _, child := range snap.Referring(rel.ID) {
-		unreached("referencing table", child.Schema+"."+child.Name)
-	}
 	if history, ok := s.db.o.Log.Topic("__query_history"); ok { // the texts of statements over HTTP
-		unreached("query history", history.Name)
+		e.NoteUnreached(catalog.QueryHistory, history.Name)
 	}
 	e.ID, e.Role = d.id(), s.who().Role.Name
 	return d.add(&catalog.Record{ID: e.ID, Erasure: e})

@@ -42,6 +42,16 @@ func (e *Erasure) Listed() []log.Erased {
 	return list
 }
 
+// NoteUnreached adds a copy to Unreached, unless it is listed or has no name.
+func (e *Erasure) NoteUnreached(kind, name string) {
+	if c := (Copy{Kind: kind, Name: name}); name != "" && !slices.Contains(e.Unreached, c) {
+		e.Unreached = append(e.Unreached, c)
+	}
+}
+
+// QueryHistory is the kind of the Copy that the texts of statements over HTTP are.
+const QueryHistory = "query history"
+
 // Copy is a place that an erasure cannot reach, and that may still have data of the erased key.
 type Copy struct {
 	Kind string `json:"kind"`

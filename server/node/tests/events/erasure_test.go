@@ -116,7 +116,7 @@ func TestRestoreAndUndoEraseAgain(t *testing.T) {
 	for _, dir := range []string{fixture.MustRestore(t, repo, before), fixture.MustRestore(t, fresh, time.Time{})} {
 		restored := nodetest.StartOn(t, dir)
 		c = restored.Connect(t)
-		nodetest.Expect(t, c, "SELECT e->'complete', e->'unreached'->0->>'kind' FROM jsonb_array_elements(erasures('e')) e", "true|backup")
+		nodetest.Expect(t, c, "SELECT e->'purged', e->'complete', e->'unreached'->0->>'kind' FROM jsonb_array_elements(erasures('e')) e", "true|false|backup")
 		nodetest.Expect(t, c, remains, remaining)
 		awaitErasure(t, c, nodetest.Text(t, c, "SELECT greatest(erasures('e')->0->>'id', erasures('people')->0->>'id')"))
 		restored.Stop(t)
