@@ -50,6 +50,8 @@ type Query interface {
 	// Check fails when the user may not follow the query any more, and with NotFound when it has another Meaning. It is cheap while nothing has
 	// changed, and safe for concurrent use.
 	Check(context.Context) error
+	// ReadsSince returns the Position from which the user may read the past.
+	ReadsSince() log.Position
 	// ReadsAll is the user's version.ReadsAll. It is safe for concurrent use.
 	ReadsAll(*catalog.Relation) bool
 }

@@ -175,6 +175,9 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if !given && !oldest.IsZero() {
 		return errs.New(errs.NotFound, "a user of an identity provider can resume only from a token that this subscription has sent to that user")
 	}
+	if r.store() != nil && !oldest.IsZero() && oldest.Less(r.query.ReadsSince()) { // Past events are present rows.
+		return errs.New(errs.NotFound, "the token is older than the role's privileges")
+	}
 	if err := r.o.checkTimeline(from, s.at.end()); err != nil {
 		return err
 	}

@@ -19,6 +19,8 @@ type properties struct {
 	all log.Properties
 }
 
+func (*properties) End() log.Position { return log.Position{} }
+
 func (p *properties) Properties() *log.Properties {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -378,3 +378,31 @@ func changeACLs(p *log.Properties, t Target, keep func(*ACL) bool, more ...ACL) 
 	}
 	return json.Marshal(list)
 }
+
+// moveACLs adds to set the properties whose ACLs pass to the successors of their principals. The successor "" removes them. A role that is
+// named * has no ACLs, because its principal is the wildcard.
+func (s *Snapshot) moveACLs(set map[string][]byte, successors map[Principal]Principal) (err error) {
+	moves := func(a ACL) bool {
+		_, ok := successors[Principal(a.Principal)]
+		return ok && a.Principal != everybody
+	}
+	for t, list := range s.acls.byTarget {
+		if !slices.ContainsFunc(list, moves) {
+			continue
+		}
+		var kept []ACL
+		for _, a := range list {
+			if moves(a) {
+				a.Principal = string(successors[Principal(a.Principal)])
+				if a.Principal == "" || a.Principal == everybody {
+					continue
+				}
+			}
+			kept = append(kept, a)
+		}
+		if set[t.property()], err = changeACLs(&log.Properties{}, t, nil, kept...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

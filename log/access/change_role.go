@@ -14,7 +14,7 @@ import (
 )
 
 // RoleChange makes, replaces or drops a role. A role that is dropped while another one gets its OID is renamed: it keeps its
-// password and its members.
+// password, its members and its ACLs.
 type RoleChange struct {
 	Name string
 	Role *Role // nil: dropped. An OID of 0 stays what it was; a new role gets one
@@ -27,6 +27,7 @@ type RoleChange struct {
 // append waits for it. Errors: decide's; 42704, 2BP01, 0A000, Invalid, Limit.
 func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleChange, error)) (RoleUndo, error) {
 	var undo RoleUndo
+	end := s.log.End()
 	err := s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		now := read(p)
 		changes, err := decide(now)
@@ -34,8 +35,10 @@ func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleC
 			return nil, err
 		}
 		undo.before = p.Values
-		undo.written, err = now.changeRoles(changes)
-		return undo.written, err
+		if undo.written, err = now.changeRoles(changes, end); err != nil {
+			return nil, err
+		}
+		return undo.written, now.moveACLs(undo.written, now.successors(changes))
 	})
 	if err != nil { // A canceled call may return while decide still runs, so undo must not be read.
 		return RoleUndo{}, err
@@ -62,8 +65,43 @@ func (s *Store) UndoRoles(ctx context.Context, undo RoleUndo) error {
 	})
 }
 
+// Postdate moves the beginning of all that a call of ChangeRoles has given to the present end of the log. A transaction stores its roles
+// before its rows, and they must not reach back to the rows that it has deleted.
+func (s *Store) Postdate(ctx context.Context, change RoleUndo) error {
+	end, before := s.log.End(), read(&log.Properties{Values: change.before})
+	return s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
+		set := map[string][]byte{}
+		for _, r := range read(p).Roles() {
+			if change.written[rolePrefix+r.Name] == nil {
+				continue
+			}
+			record := roleRecord{Role: *r.dated(before.RoleByOID(r.OID), end), PasswordMechanisms: r.mechanisms}
+			if err := record.set(set, r.Name); err != nil {
+				return nil, err
+			}
+		}
+		return set, nil
+	})
+}
+
+// successors maps the principal of each renamed role to its new principal, and that of each dropped role to "".
+func (s *Snapshot) successors(changes []RoleChange) map[Principal]Principal {
+	next := map[Principal]Principal{}
+	for _, c := range changes {
+		if c.Role != nil {
+			continue
+		}
+		oid := s.Role(c.Name).OID
+		next[User(c.Name)] = ""
+		if i := slices.IndexFunc(changes, func(c RoleChange) bool { return c.Role != nil && c.Role.OID == oid }); i >= 0 {
+			next[User(c.Name)] = User(changes[i].Name)
+		}
+	}
+	return next
+}
+
 // changeRoles returns the properties that change. Drops are applied first, so that a rename finds the old role in gone by its OID.
-func (s *Snapshot) changeRoles(changes []RoleChange) (map[string][]byte, error) {
+func (s *Snapshot) changeRoles(changes []RoleChange, end log.Position) (map[string][]byte, error) {
 	set := map[string][]byte{}
 	gone := map[uint32]*Role{}
 	for _, c := range changes {
@@ -88,6 +126,11 @@ func (s *Snapshot) changeRoles(changes []RoleChange) (map[string][]byte, error) 
 		if c.Role == nil {
 			continue
 		}
+		stored := s.RoleByOID(c.Role.OID)
+		if c.Role.OID == 0 {
+			stored = s.Role(c.Name)
+		}
+		c.Role = c.Role.dated(stored, end)
 		if err := s.setRole(set, c, gone[c.Role.OID]); err != nil {
 			return nil, err
 		}

@@ -111,31 +111,23 @@ func (e *Exchange) plain(token string) (user string, ok bool) {
 	if user == "" || password == "" || actsAsAnother {
 		return "", false
 	}
-	return user, e.users.proves(user, password, false)
+	return user, e.users.proves(user, password)
 }
 
-// proves reports whether password is the user's newest password. Credentials from an earlier release are valid only for Kafka, and are
-// refused if everywhere is set. The check takes a few milliseconds, also for a user that does not exist.
-func (s *Snapshot) proves(user, password string, everywhere bool) bool {
-	mechanisms, valid := []Mechanism{ScramSHA512}, false
+// proves reports whether password is the user's newest password. The check takes a few milliseconds, also for a user that does not exist.
+func (s *Snapshot) proves(user, password string) bool {
+	m := ScramSHA512
 	if r := s.Role(user); r != nil && len(r.mechanisms) > 0 {
-		mechanisms, valid = r.mechanisms[len(r.mechanisms)-1:], true
-	} else if r != nil && !everywhere { // a user of an earlier release
-		mechanisms, valid = []Mechanism{ScramSHA256, ScramSHA512}, true
+		m = r.mechanisms[len(r.mechanisms)-1]
 	}
-	for _, m := range mechanisms {
-		c, ok := s.users[user][m]
-		if ok = ok && valid; !ok {
-			c = s.nobody(user, m)
-		}
-		// Kafka's tools salt a password as it is.
-		prepared := Prepare(password)
-		isMatch := c.matches(m, prepared) || prepared != password && c.matches(m, password)
-		if isMatch && ok { // The match is computed even without a credential, so the time taken does not reveal which users exist.
-			return true
-		}
+	c, ok := s.users[user][m]
+	if !ok {
+		c = s.nobody(user, m)
 	}
-	return false
+	// Kafka's tools salt a password as it is.
+	prepared := Prepare(password)
+	isMatch := c.matches(m, prepared) || prepared != password && c.matches(m, password)
+	return isMatch && ok // The match is computed even without a credential, so the time taken does not reveal which users exist.
 }
 
 // Claims returns the user as which the client tries to authenticate with its next token. For Kafka's SCRAM it is "" before the first Step.

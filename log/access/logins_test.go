@@ -88,7 +88,7 @@ func opened(t *testing.T, s *Store, password string) string {
 	t.Helper()
 	var ways []string
 	users := s.Current()
-	if users.proves("ann", password, true) {
+	if users.proves("ann", password) {
 		ways = append(ways, "http")
 	}
 	if _, ok := (&Exchange{users: users}).plain("\x00ann\x00" + password); ok {

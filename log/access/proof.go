@@ -50,7 +50,7 @@ func (g *Gate) Password(ctx context.Context, v Visit, password string) (role *Ro
 			return err
 		}
 		defer done()
-		if !users.proves(v.Name, password, true) {
+		if !users.proves(v.Name, password) {
 			return ErrAuthentication
 		}
 		if err = role.MayLogin(); err == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 )
 
 // Bootstrap is the first role. It exists even without a stored record, cannot be dropped, and is always a superuser.
@@ -53,9 +54,10 @@ type Role struct {
 	Comment          string                       `json:"comment,omitempty"`
 	// Deletions counts how often the role has lost its last credential to Kafka's admin call. Its Kafka connections end then.
 	Deletions int `json:"deletions,omitempty"`
+	// Since is the end of the log when the role was created, or last gained INHERIT or BYPASSRLS. The Store sets it.
+	Since log.Position `json:"since,omitzero"`
 
 	mechanisms []Mechanism // roleRecord.PasswordMechanisms
-	recorded   bool        // the role has a roleRecord
 	rate       *float64    // its StatementsPerSecond, or nil
 }
 
@@ -64,6 +66,8 @@ type Membership struct {
 	Role    uint32 `json:"role"`
 	Admin   bool   `json:"admin,omitempty"` // WITH ADMIN OPTION
 	Grantor uint32 `json:"grantor"`
+	// Since is the end of the log when the membership began. The Store sets it.
+	Since log.Position `json:"since,omitzero"`
 }
 
 // NewRole is a role as CREATE ROLE makes it without options; CREATE USER adds Login.
@@ -74,6 +78,27 @@ func (r *Role) Clone() *Role {
 	c := *r
 	c.MemberOf, c.Settings, c.DatabaseSettings = slices.Clone(r.MemberOf), maps.Clone(r.Settings), maps.Clone(r.DatabaseSettings)
 	return &c
+}
+
+// dated returns a copy of r in which all that it has gained over its stored version old, which may be nil, begins at a Position.
+func (r *Role) dated(old *Role, at log.Position) *Role {
+	c := r.Clone()
+	c.Since = at
+	for i := range c.MemberOf {
+		c.MemberOf[i].Since = at
+	}
+	if old == nil {
+		return c
+	}
+	if hasGained := r.Inherit && !old.Inherit || r.BypassRLS && !old.BypassRLS; !hasGained {
+		c.Since = old.Since
+	}
+	for _, was := range old.MemberOf {
+		if i := slices.IndexFunc(c.MemberOf, func(m Membership) bool { return m.Role == was.Role }); i >= 0 {
+			c.MemberOf[i].Since = was.Since
+		}
+	}
+	return c
 }
 
 // SameUser reports whether o is this role still, and has not been deleted as a user in between. o may be nil.
@@ -119,11 +144,18 @@ type roles struct {
 	byOID  map[uint32]*Role
 }
 
-// complete gives the roles their passwords, and adds those that have no record.
+// complete makes roles of the records, and gives them their passwords.
 func (s *Snapshot) complete(records map[string]*roleRecord) {
 	s.roles = roles{map[string]*Role{}, map[uint32]*Role{}}
+	if records[Bootstrap] == nil {
+		first := NewRole(Bootstrap)
+		first.OID, first.Superuser, first.Login = BootstrapOID, true, true
+		first.CreateRole, first.CreateDB, first.Replication, first.BypassRLS = true, true, true, true
+		records[Bootstrap] = &roleRecord{Role: *first}
+	}
+	s.adoptUsers(records)
 	for name, r := range records {
-		r.Name, r.mechanisms, r.recorded, r.rate = name, r.PasswordMechanisms, true, rateOf(r.Settings)
+		r.Name, r.mechanisms, r.rate = name, r.PasswordMechanisms, rateOf(r.Settings)
 		for _, m := range []Mechanism{ScramSHA512, ScramSHA256} {
 			if c, ok := s.users[name][m]; ok && slices.Contains(r.PasswordMechanisms, m) {
 				r.Password, s.passwords = &c, true
@@ -135,25 +167,29 @@ func (s *Snapshot) complete(records map[string]*roleRecord) {
 		}
 		s.roles.add(&r.Role)
 	}
-	if s.Role(Bootstrap) == nil {
-		first := NewRole(Bootstrap)
-		first.OID, first.Superuser, first.Login = BootstrapOID, true, true
-		first.CreateRole, first.CreateDB, first.Replication, first.BypassRLS = true, true, true, true
-		s.roles.add(first)
+}
+
+// adoptUsers completes the records of users that were stored as credentials alone, so that they are roles like any other. Their password is
+// that of SCRAM-SHA-256, if they have it. The next change of such a role stores its record.
+func (s *Snapshot) adoptUsers(records map[string]*roleRecord) {
+	taken := map[uint32]bool{}
+	for _, r := range records {
+		taken[r.OID] = true
 	}
 	for _, name := range s.Users() {
-		if s.Role(name) != nil {
-			continue
+		if records[name] == nil {
+			r := NewRole(name)
+			h := fnv.New32a()
+			_, _ = h.Write([]byte(name))
+			r.OID, r.Login = userOID|h.Sum32()&(userOID-1), true
+			for taken[r.OID] {
+				r.OID++
+			}
+			records[name], taken[r.OID] = &roleRecord{Role: *r}, true
 		}
-		r := NewRole(name)
-		h := fnv.New32a()
-		_, _ = h.Write([]byte(name))
-		r.OID = userOID | h.Sum32()&(userOID-1)
-		for s.roles.byOID[r.OID] != nil {
-			r.OID++
+		if r := records[name]; len(r.PasswordMechanisms) == 0 {
+			r.PasswordMechanisms = []Mechanism{slices.Min(slices.Collect(maps.Keys(s.users[name])))}
 		}
-		r.Login = true
-		s.roles.add(r)
 	}
 }
 

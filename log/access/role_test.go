@@ -47,7 +47,7 @@ func TestRoles(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	plain := got.Clone()
-	plain.OID, plain.Password, plain.mechanisms, plain.recorded = 0, nil, nil, false
+	plain.OID, plain.Password, plain.mechanisms = 0, nil, nil
 	if !reflect.DeepEqual(plain, ann) {
 		t.Errorf("%+v, want %+v", plain, ann)
 	}
@@ -79,7 +79,7 @@ func TestRoles(t *testing.T) {
 	}
 }
 
-// A password opens all doors, whoever sets it; one of an earlier release opens Kafka's alone.
+// A password opens all doors, whoever sets it, also if it was stored without a role.
 func TestPasswordOfRole(t *testing.T) {
 	old := map[string][]byte{}
 	for m, c := range newPassword(t, "old") {
@@ -91,14 +91,14 @@ func TestPasswordOfRole(t *testing.T) {
 	}
 	s := NewStore(&properties{all: log.Properties{Values: old}})
 	ann := s.Current().Role("ann")
-	if ann == nil || !ann.Login || ann.Password != nil || len(s.Current().Credentials("ann")) != 2 {
+	if ann == nil || !ann.Login || ann.Password == nil || !s.Current().proves("ann", "old") || len(s.Current().Credentials("ann")) != 2 {
 		t.Fatalf("a user of an earlier release: %+v", ann)
 	}
 	// Another attribute changes nothing of that, and the role stays the same one.
 	next := ann.Clone()
 	next.CreateDB = true
 	changeRoles(t, s, RoleChange{Name: "ann", Role: next})
-	if now := s.Current().Role("ann"); now.OID != ann.OID || now.Password != nil || len(s.Current().Credentials("ann")) != 2 {
+	if now := s.Current().Role("ann"); now.OID != ann.OID || !now.Password.Same(ann.Password) || len(s.Current().Credentials("ann")) != 2 {
 		t.Fatalf("%+v", now)
 	}
 	// Kafka's way to set one mechanism: the other one's old password stays where it was.

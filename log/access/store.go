@@ -26,7 +26,7 @@ var passing = []byte(rand.Text())
 
 // Store reads and changes the roles, credentials, tokens, ACLs and quotas that are stored in a log's Properties.
 type Store struct {
-	log log.PropertyStore
+	log Log
 
 	mu struct {
 		sync.Mutex
@@ -35,8 +35,14 @@ type Store struct {
 	}
 }
 
+// Log is what a Store needs of a log.Log.
+type Log interface {
+	log.PropertyStore
+	End() log.Position
+}
+
 // NewStore makes a Store.
-func NewStore(l log.PropertyStore) *Store { return &Store{log: l} }
+func NewStore(l Log) *Store { return &Store{log: l} }
 
 // Snapshot is the decoded form of one version of the Properties. It never changes.
 type Snapshot struct {
@@ -135,12 +141,13 @@ var ErrNoCredential = errs.New(errs.NotFound, "there is no such credential")
 // only for Kafka's SCRAM. A user gets LOGIN with its first credential. With its last credential it loses its tokens and LOGIN, because
 // without a password it could log in from loopback.
 func (s *Store) AlterCredentials(ctx context.Context, changes []CredentialChange) (faults []error, err error) {
+	end := s.log.End()
 	err = s.log.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		set, renewed := map[string][]byte{}, map[string]bool{}
 		faults = make([]error, len(changes))
 		for i, c := range changes {
 			one := map[string][]byte{}
-			if faults[i] = read(p.With(set)).alterCredential(one, c, renewed[c.User]); faults[i] == nil {
+			if faults[i] = read(p.With(set)).alterCredential(one, c, renewed[c.User], end); faults[i] == nil {
 				maps.Copy(set, one)
 				renewed[c.User] = renewed[c.User] || c.Credential != nil
 			}
@@ -150,8 +157,8 @@ func (s *Store) AlterCredentials(ctx context.Context, changes []CredentialChange
 	return faults, err
 }
 
-// alterCredential adds a change to set. renewed says that the same call has set a credential of the user before.
-func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, renewed bool) error {
+// alterCredential adds a change to set. renewed says that the same call has set a credential of the user before. end is the end of the log.
+func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, renewed bool, end log.Position) error {
 	if err := checkUser(c.User); err != nil {
 		return err
 	}
@@ -162,15 +169,12 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 	name := scramPrefix + string(c.Mechanism) + "/" + c.User
 	set[name] = nil
 	old := s.Role(c.User)
-	if c.Credential == nil && !old.recorded {
-		return nil // a user of an earlier release goes without a trace
-	}
 	if old == nil {
 		if c.User == "public" || c.User == "none" || strings.HasPrefix(c.User, "pg_") {
 			return errs.New(errs.Invalid, "role name %q is reserved", c.User)
 		}
 		old = NewRole(c.User)
-		old.OID = s.roles.newOID()
+		old.OID, old.Since = s.roles.newOID(), end
 	}
 	r := roleRecord{Role: *old.Clone(), PasswordMechanisms: old.mechanisms}
 	// others are the mechanisms of the user's newest password that this change does not touch.

@@ -81,7 +81,7 @@ func (s *Store) DeriveToken(ctx context.Context, parent, role, comment string, l
 		value, err := json.Marshal(t)
 		set[tokenPrefix+t.ID] = value
 		// The token refers to its role by OID. A role without a stored record gets one, which fixes its OID.
-		if err == nil && !r.recorded {
+		if err == nil && p.Values[rolePrefix+role] == nil {
 			err = (&roleRecord{Role: *r.Clone(), PasswordMechanisms: r.mechanisms}).set(set, role)
 		}
 		return set, err

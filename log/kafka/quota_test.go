@@ -16,7 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log/access"
 )
 
-func setQuota(t *testing.T, l log.PropertyStore, e access.QuotaEntity, key string, limit float64) {
+func setQuota(t *testing.T, l access.Log, e access.QuotaEntity, key string, limit float64) {
 	t.Helper()
 	c := access.QuotaChange{Entity: e, Set: map[string]*float64{key: &limit}}
 	if err := access.NewStore(l).AlterQuotas(context.Background(), []access.QuotaChange{c}); err != nil {

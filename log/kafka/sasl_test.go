@@ -28,7 +28,7 @@ import (
 )
 
 // addUser makes a user with both SCRAM mechanisms.
-func addUser(t *testing.T, l log.PropertyStore, name, password string) {
+func addUser(t *testing.T, l access.Log, name, password string) {
 	t.Helper()
 	var changes []access.CredentialChange
 	for _, m := range []access.Mechanism{access.ScramSHA256, access.ScramSHA512} {

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/sql/write"
@@ -56,6 +57,14 @@ func (p *Procedures) undoableTable(rel *catalog.Relation) error {
 	return nil
 }
 
+// undoableAt checks that the role may bring back the rows that a table had at a Position, and that they are still known.
+func (p *Procedures) undoableAt(ctx context.Context, v *version.Version, rel *catalog.Relation, at log.Position) error {
+	if err := auth.CheckPast(p.s.ReadsSince(rel), at); err != nil {
+		return err
+	}
+	return p.reader.Undoable(ctx, v, rel, at)
+}
+
 // withDurable calls fn with a version that has every commit.
 func (p *Procedures) withDurable(ctx context.Context, fn func(*version.Version) (row.Value, error)) (_ row.Value, err error) {
 	held, err := p.reader.Durable(ctx)
@@ -91,7 +100,7 @@ func (p *Procedures) undoTables(function string, named row.Value, moment string)
 	}
 	return p.withDurable(ctx, func(v *version.Version) (row.Value, error) {
 		for _, rel := range tables {
-			if err := p.reader.Undoable(ctx, v, rel, at); err != nil {
+			if err := p.undoableAt(ctx, v, rel, at); err != nil {
 				return row.Null, err
 			}
 		}
@@ -177,7 +186,7 @@ func (p *Procedures) writtenAt(ctx context.Context, v *version.Version, at log.P
 		if err := p.undoableTable(tables[i]); err != nil {
 			return nil, err
 		}
-		if err := p.reader.Undoable(ctx, v, rel, previous); err != nil {
+		if err := p.undoableAt(ctx, v, rel, previous); err != nil {
 			return nil, err
 		}
 	}
@@ -372,7 +381,11 @@ func (p *Procedures) tableTransactions(id delta.RelationID) (row.Value, error) {
 	}
 	return p.withDurable(p.s.Context(), func(v *version.Version) (row.Value, error) {
 		var list []transaction
+		since := p.s.ReadsSince(rel)
 		err := v.Tables.Appends(rel.ID, func(at log.Position, rows int64) bool {
+			if !since.Less(at) {
+				return false
+			}
 			t, _ := p.o.Log.TimeOf(at)
 			t = t.Add(time.Microsecond - 1).Truncate(time.Microsecond) // the first timestamp that includes it
 			list = append(list, transaction{at.String(), t.In(p.s.Location()), rows})

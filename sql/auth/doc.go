@@ -6,6 +6,8 @@
 //
 // The binder checks every object that a statement names here. Guard does the same for requests without a statement: Kafka, subscriptions and backups.
 //
+// A grant opens nothing that was gone before it: past.go has that rule.
+//
 // Signer signs the tokens of subscribers that may not read the past.
 //
 // The package knows no SQL text, and changes no role or privilege.

@@ -17,6 +17,10 @@ type Guard struct {
 	Topics  interface {
 		Topic(name string) (log.Topic, bool)
 	}
+	// MayHaveLostRows reports whether the topic of a table may have a row that had been changed or deleted by a Position.
+	MayHaveLostRows func(*catalog.Relation, log.Position) bool
+	// User is the role that has logged in, if it may be acting as another one.
+	User string
 }
 
 // who resolves a role in the database of a relation, or in the default database if r is nil. An unknown role has the privileges of PUBLIC.
@@ -93,7 +97,9 @@ func (g *Guard) Topic(who access.Principal, op access.Operation, topic string) (
 	snap := g.Catalog()
 	if topic != "" {
 		r := g.RelationOf(topic)
-		return g.who(name, snap, r).topicGrants(snap, op, r)
+		w := g.who(name, snap, r)
+		granted, refused = w.topicGrants(snap, op, r)
+		return granted && (op != access.Read || g.MayReadRecords(Read{w.Role.OID, r}) == nil), refused
 	}
 	return slices.ContainsFunc(snap.Relations(), func(r *catalog.Relation) bool {
 		if r.TopicName == "" {
@@ -104,10 +110,14 @@ func (g *Guard) Topic(who access.Principal, op access.Operation, topic string) (
 	}), false
 }
 
-// May fails with 42501 unless a role may do something with a topic: see Subject.MayTopic.
+// May fails with 42501 unless a role may do something with a topic: see Subject.MayTopic and MayReadRecords.
 func (g *Guard) May(role string, op access.Operation, topic string) error {
 	snap, r := g.Catalog(), g.RelationOf(topic)
-	return g.who(role, snap, r).MayTopic(snap, op, topic, r)
+	w := g.who(role, snap, r)
+	if err := w.MayTopic(snap, op, topic, r); err != nil || op != access.Read || r == nil {
+		return err
+	}
+	return g.MayReadRecords(Read{w.Role.OID, r})
 }
 
 // MayAny fails with 42501 unless there is a topic that a role may do something with.

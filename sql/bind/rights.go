@@ -48,6 +48,7 @@ func (a *analyzer) needs(r *catalog.Relation, rights catalog.Right) *need {
 		}
 	}
 	*a.demands = append(*a.demands, n)
+	a.o.Calls.Reads = append(a.o.Calls.Reads, auth.Read{Role: a.o.As.Role.OID, Relation: r})
 	return n
 }
 

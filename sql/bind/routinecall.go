@@ -25,6 +25,8 @@ type Calls struct {
 	Stable bool
 	// Sets has the set-returning functions in FROM, by their calls.
 	Sets map[*expr.Routine]*routine.Function
+	// Reads are the relations on which the statement needs a privilege. A superuser needs none.
+	Reads []auth.Read
 
 	barriers barriers
 	// inlining are the functions whose bodies are being bound, and inlined counts all that were.

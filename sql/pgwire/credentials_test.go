@@ -5,17 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -137,15 +136,14 @@ func TestAdminCallObeysRoles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	warned := ""
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warned += n.Message }
 	c, err := pgx.ConnectConfig(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close(context.Background()) }()
-	if nodetest.Exec(t, c, "DROP ROLE bob, ann"); strings.Count(warned, "ACLs of User:") != 1 || !strings.Contains(warned, "User:ann") {
-		t.Errorf("DROP ROLE warns %q", warned)
+	nodetest.Exec(t, c, "DROP ROLE bob, ann")
+	if _, allowed, _ := access.NewStore(u.Log).Current().Verdict(access.User("ann"), "", access.Alter, access.Cluster, access.ClusterName); allowed {
+		t.Error("an ACL has outlived its role")
 	}
 }
 

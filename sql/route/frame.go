@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -38,6 +39,8 @@ type Frame struct {
 	Finite bool
 	// Writes says that the statement changes something. It must then see every commit, even if it has to wait for a view.
 	Writes bool
+	// Reads are the relations on which the statement needs a privilege, which limits how far back it reads.
+	Reads []auth.Read
 	// outerVersion, if not nil, is the snapshot that the query must read. It comes from the calling statement if the query runs inside a
 	// function, or from Reader.Fix.
 	outerVersion Version
@@ -260,6 +263,9 @@ func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	}
 	if h == nil || err != nil {
 		return nil, err
+	}
+	if err := s.checkMayReadAt(h.Value); err != nil {
+		return nil, errors.Join(err, h.Release())
 	}
 	if err := CheckViewsReadable(h.Value, r.relations); err != nil {
 		return nil, errors.Join(version.Disclose(err, s.session.ReadsAll), h.Release())

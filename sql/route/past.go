@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views"
@@ -118,7 +119,7 @@ func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err erro
 		if err := s.checkExistedAt(ctx, rel, at); err != nil {
 			return nil, err
 		}
-		if err := s.warnOfExpiredSince(ctx, base.Value, rel, at); err != nil {
+		if err := s.checkNotExpiredSince(ctx, base.Value, rel, at); err != nil {
 			return nil, err
 		}
 	}
@@ -129,9 +130,16 @@ func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err erro
 	return views.Hold(v), nil
 }
 
-// warnOfExpiredSince warns the client if retention may have removed rows that a stream or an append-only view had at the Position at. It is
-// not an error, because that would make the past of most streams with a retention unreadable, although few queries need their oldest rows.
-func (s *Reader) warnOfExpiredSince(ctx context.Context, present *version.Version, rel *catalog.Relation, at log.Position) error {
+// checkMayReadAt fails with 42501 if v is an earlier state to which the statement's privileges do not reach back.
+func (s *Frame) checkMayReadAt(v *version.Version) error {
+	if v.Of == nil {
+		return nil
+	}
+	return auth.CheckPast(s.session.ReadsSince(s.Reads...), v.At)
+}
+
+// checkNotExpiredSince fails with 72000 if retention may have removed rows that a stream or an append-only view had at the Position at.
+func (s *Reader) checkNotExpiredSince(ctx context.Context, present *version.Version, rel *catalog.Relation, at log.Position) error {
 	if !rel.OnlyAdds() || !rel.Expires() {
 		return nil
 	}
@@ -140,7 +148,8 @@ func (s *Reader) warnOfExpiredSince(ctx context.Context, present *version.Versio
 		return err
 	}
 	if !stored.History.Expired.IsZero() && stored.History.MayHaveExpiredAfter(at) {
-		s.session.Warn(codes.Warning, "the result lacks any rows of %q that have expired since miracledb.as_of", rel.Name)
+		return errs.SQL(errs.SnapshotTooOld, "rows of %q have expired since miracledb.as_of = %q", rel.Name, s.session.Modes().AsOf).
+			WithHint("Read the present and filter its rows by their time, or restore a backup.")
 	}
 	return nil
 }

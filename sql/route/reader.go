@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -40,6 +41,8 @@ type Session interface {
 	Modes() *Modes
 	// ReadsAll reports whether the current role may read every row and column of a relation.
 	ReadsAll(*catalog.Relation) bool
+	// ReadsSince returns the Position from which the session may read the past of some relations.
+	ReadsSince(...auth.Read) log.Position
 	Format() row.Format
 	// Context returns the context of the running statement.
 	Context() context.Context

@@ -12,6 +12,8 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/exec"
@@ -89,7 +91,8 @@ func (*workerTask) LockTimeout() time.Duration                  { return 0 }
 func (w *workerTask) ReadsAll(rel *catalog.Relation) bool {
 	return slices.Contains(w.disclosed, rel.ID)
 }
-func (*workerTask) Format() row.Format { return row.Format{} }
+func (*workerTask) ReadsSince(...auth.Read) log.Position { return log.Position{} }
+func (*workerTask) Format() row.Format                   { return row.Format{} }
 
 func (*workerTask) Lock(context.Context, *catalog.Relation, txn.Mode) error { return errNoSession }
 

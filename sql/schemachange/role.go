@@ -429,7 +429,6 @@ func (e *roleEditor) rename(r *access.Role, to string) error {
 	if err := e.free(to); err != nil {
 		return err
 	}
-	e.warnOfACLs(r)
 	e.change(r).Name = to
 	return nil
 }
@@ -477,7 +476,6 @@ func (s *Changer) dropRoles(ctx context.Context, st *plan.DropRole) error {
 		if err := s.unneeded(r); err != nil {
 			return err
 		}
-		e.warnOfACLs(r)
 		delete(e.list, r.OID)
 		for _, m := range e.list {
 			if slices.ContainsFunc(m.MemberOf, func(x access.Membership) bool { return x.Role == r.OID }) {
@@ -488,13 +486,4 @@ func (s *Changer) dropRoles(ctx context.Context, st *plan.DropRole) error {
 	}
 	e.done()
 	return nil
-}
-
-// warnOfACLs warns if a role that is renamed or dropped has Kafka ACLs. They belong to the name, and do not follow the role.
-func (e *roleEditor) warnOfACLs(r *access.Role) {
-	all := access.Filter{Resource: access.ResourceAny, Pattern: access.PatternAny, Operation: access.OperationAny, Permission: access.PermissionAny,
-		Principal: new(string(access.User(r.Name)))}
-	if acls := e.roles.ACLs(); acls != nil && len(acls.ACLs(all)) > 0 {
-		e.s.warn(codes.Warning, "Kafka's ACLs of %s stay with that name, and apply to the next role that has it: remove or move them with kafka-acls.sh", *all.Principal)
-	}
 }

@@ -10,23 +10,42 @@ import (
 	"github.com/miracledb/miracledb/sql/auth"
 )
 
-// CommitRoles stores the transaction's changes of roles in the log. The caller calls undo if the rest of the commit fails.
-func (s *Changer) CommitRoles(ctx context.Context) (undo func(), err error) {
+// CommitRoles stores the transaction's changes of roles in the log. The caller then commits the rest, and calls one of the result's methods.
+func (s *Changer) CommitRoles(ctx context.Context) (StoredRoles, error) {
 	if s.defining == nil {
-		return func() {}, nil
+		return StoredRoles{}, nil
 	}
 	before, after := s.defining.base, s.defining
 	forth := differences(before, after.roles, after.passwords)
 	if len(forth) == 0 {
-		return func() {}, nil
+		return StoredRoles{}, nil
 	}
 	store := s.db.o.Access
 	written, err := store.ChangeRoles(ctx, func(now *access.Snapshot) ([]access.RoleChange, error) { return forth, overtaken(before, now, forth) })
-	return func() {
-		if err == nil {
-			_ = store.UndoRoles(context.WithoutCancel(ctx), written)
-		}
-	}, err
+	if err != nil {
+		return StoredRoles{}, err
+	}
+	return StoredRoles{store, written}, nil
+}
+
+// StoredRoles are the changes of roles that a committing transaction has stored. The zero value has none.
+type StoredRoles struct {
+	store   *access.Store
+	written access.RoleUndo
+}
+
+// Undo takes the changes back, because the rest of the commit has failed.
+func (r StoredRoles) Undo(ctx context.Context) {
+	if r.store != nil {
+		_ = r.store.UndoRoles(context.WithoutCancel(ctx), r.written)
+	}
+}
+
+// Postdate lets new roles and memberships begin after the transaction's append. If that fails, they begin where they did take effect.
+func (r StoredRoles) Postdate(ctx context.Context) {
+	if r.store != nil {
+		_ = r.store.Postdate(ctx, r.written)
+	}
 }
 
 // overtaken fails with 40001 if Kafka's admin call has changed or created one of the roles that a transaction is about to write.

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -23,6 +24,8 @@ type adminAdapter struct{ ddlAdapter }
 func (s adminAdapter) Subject() *auth.Subject      { return s.who() }
 func (s adminAdapter) MayReadPast() error          { return s.mayReadPast() }
 func (s adminAdapter) Written() *write.Transaction { return s.writeTx() }
+
+func (s adminAdapter) ReadsSince(rel *catalog.Relation) log.Position { return s.readsSince(rel) }
 
 func (s adminAdapter) Relation(id delta.RelationID) (*catalog.Relation, error) {
 	return s.relationOf(id)

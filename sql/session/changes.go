@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -65,6 +66,13 @@ func (s routeAdapter) Changes(ctx context.Context, args row.Row, columns []row.T
 	since, given := signer.Verify(args[plan.ChangesSince].Str())
 	if since != "" && !given {
 		return nil, denied("a user of an identity provider cannot read the past").WithHint("Pass a _token that changes() has returned to this user, or begin with snapshot => true.")
+	}
+	// A token begins with the Position after which changes are read. Options.Changes refuses an invalid one.
+	start, _, _ := strings.Cut(since, ".")
+	if at, err := version.ParseToken(start); err == nil {
+		if err := auth.CheckPast(s.readsSince(rel), at); err != nil {
+			return nil, err
+		}
 	}
 	follow := args[plan.ChangesFollow].Bool()
 	if !follow {

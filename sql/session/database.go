@@ -114,6 +114,9 @@ type Options struct {
 
 // Database opens sessions, and holds what they share, such as cached plans, roles and sequence counters. It implements sql.Database.
 type Database struct {
+	// lostRows has the results of mayHaveLostRows by their topicUntil.
+	lostRows sync.Map
+
 	o           Options
 	plans       *planCache
 	shapes      parse.Shapes

@@ -56,7 +56,7 @@ func (e *roleCache) load() *cachedRoles {
 
 // Guard returns the privilege checker for requests that are not SQL statements, such as those of Kafka clients.
 func (d *Database) Guard() *auth.Guard {
-	return &auth.Guard{Roles: d.roleCache.current, Catalog: d.o.Catalog.Current, Topics: d.o.Log}
+	return &auth.Guard{Roles: d.roleCache.current, Catalog: d.o.Catalog.Current, Topics: d.o.Log, MayHaveLostRows: d.mayHaveLostRows}
 }
 
 // identity caches the roles as which a session acts. Session.identify computes it again when the roles, the catalog or the settings change.

@@ -111,6 +111,7 @@ func (in *setInliner) body(fn *routine.Function, args []expr.Expr) plan.Node {
 	if err != nil || !isPureQuery(st) {
 		return nil
 	}
+	defer func() { in.o.Calls.Reads = append(in.o.Calls.Reads, o.Calls.Reads...) }()
 	// The body refers to the function's parameters by their positions among all parameters, but args has values only for the input parameters.
 	bySlot := make([]expr.Expr, len(fn.Params))
 	for slot, p := range fn.Def.Params {

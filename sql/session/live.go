@@ -11,6 +11,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -54,6 +55,8 @@ type Live struct {
 	order  []plan.SortKey
 	owner  string    // identifies the subscriber's role if the result depends on it, and is "" otherwise
 	grant  liveGrant // lets Check repeat the check of privileges
+	// readsSince is the Position from which the subscriber may read the past.
+	readsSince log.Position
 }
 
 // liveStep is a condition or a projection.
@@ -73,6 +76,9 @@ func (l *Live) Columns() []sql.Column { return l.columns }
 // Named returns the relation that the query reads, together with the plain views through which it reads it. path is the search path with which
 // their names were resolved.
 func (l *Live) Named() (relations []*catalog.Relation, path []string) { return l.named, l.path }
+
+// ReadsSince returns the Position from which the subscriber may read the past.
+func (l *Live) ReadsSince() log.Position { return l.readsSince }
 
 // Computed returns the types of the values that the query computes.
 func (l *Live) Computed() []row.Type { return l.computed }
@@ -161,7 +167,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	}
 	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, request: r, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
-	l.path = s.identify().path
+	l.path, l.readsSince = s.identify().path, s.guard().ReadsSince(p.calls.Reads...)
 	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})
 	// Follows is set if the subscriber wants the query's result for each new event, instead of a result that is kept current.
 	if r.Follows {
@@ -264,7 +270,7 @@ func (s *Session) prepareLive(ctx context.Context, text string) (*prepared, erro
 	if _, ok := p.plan.(*plan.Select); !ok {
 		return nil, errs.SQL(codes.FeatureNotSupported, "%s cannot be kept live, only a query can", p.plan.Tag())
 	}
-	return p, nil
+	return p, s.mayReadRejected(p)
 }
 
 // Owner returns a text that identifies the subscriber's role and arguments if the same query can give another subscriber other rows. It returns

@@ -37,7 +37,7 @@ func (r restrictedLog) mayRead(topic string) bool {
 			return false
 		}
 	}
-	return r.s.db.Guard().May(r.s.who().Role.Name, access.Read, topic) == nil
+	return r.s.guard().May(r.s.who().Role.Name, access.Read, topic) == nil
 }
 
 func (r restrictedLog) Topic(name string) (log.Topic, bool) {

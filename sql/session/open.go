@@ -181,6 +181,7 @@ func (d *Database) callerIn(database delta.RelationID, user string) (sql.Caller,
 // is read-only by default.
 func (d *Database) May(user string, op access.Operation, topic string) error {
 	guard := d.Guard()
+	guard.User = user
 	return d.mayAs(auth.DatabaseOf(guard.RelationOf(topic)), user, op, func(role string) error { return guard.May(role, op, topic) })
 }
 

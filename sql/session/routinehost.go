@@ -77,6 +77,9 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 	if r.Kind == catalog.Procedure && h.endArguments != nil {
 		h.endArguments()
 	}
+	if r.SecurityDefiner && s.inPast() {
+		callee.restore = append(callee.restore, s.limitPastOfDefiner(r))
+	}
 	if r.SecurityDefiner {
 		outer := s.routines.definer
 		s.actAs(r.OwnerID())

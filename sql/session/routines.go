@@ -9,6 +9,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -35,6 +36,8 @@ type routines struct {
 	onPrepare func(*prepared) error
 	// definer is the owner of the innermost running SECURITY DEFINER function, or 0.
 	definer uint32
+	// callsSince is the Position before which the running SECURITY DEFINER functions may not read: see limitPastOfDefiner.
+	callsSince log.Position
 	// loops are the running PL/pgSQL FOR loops whose bodies may run COMMIT or ROLLBACK.
 	loops []*loopRows
 	// writingLoops counts the running FOR loops over a statement that changes rows, such as UPDATE ... RETURNING. COMMIT is refused inside them.

@@ -294,7 +294,7 @@ func (s *Session) commit(ctx context.Context) error {
 		watched, done = s.beginActivityWithTimeout(ctx, s.activity().Query, s.parsedSettings().statementTimeout)
 		defer done()
 	}
-	undo, err := s.commitRoles(watched)
+	roles, err := s.commitRoles(watched)
 	if err != nil {
 		s.endTx(false)
 		return cmp.Or(asLeaderChangeError(err), err)
@@ -305,7 +305,9 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	err = s.clientError(watched, err)
 	if err != nil && !errs.Is(err, errs.Unknown) { // If the outcome is unknown, the commit may still take effect, so its changes of roles must stay.
-		undo()
+		roles.Undo(watched)
+	} else if !pos.IsZero() {
+		roles.Postdate(watched)
 	}
 	if err == nil {
 		s.hasTriedWrites = s.hasTriedWrites && pos.IsZero() // A commit with a Position advances the read position below, so endTx need not.

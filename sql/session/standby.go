@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -186,18 +187,18 @@ func (d *Database) withRemedy(err error) error {
 	return &told
 }
 
-// commitRoles commits the transaction's changes of roles, which are stored separately from its other changes, and returns a function that undoes
-// them. If the statement is canceled, it still waits a grace period for the outcome, as the commit of rows does.
-func (s *Session) commitRoles(ctx context.Context) (undo func(), err error) {
+// commitRoles commits the transaction's changes of roles, which are stored separately from its other changes. If the statement is canceled,
+// it still waits a grace period for the outcome, as the commit of rows does.
+func (s *Session) commitRoles(ctx context.Context) (stored schemachange.StoredRoles, err error) {
 	if s.changer.Roles() == nil {
-		return func() {}, nil
+		return stored, nil
 	}
 	graceCtx, cancel := txn.WithGrace(ctx)
 	defer cancel()
-	if undo, err = s.changer.CommitRoles(graceCtx); err != nil && graceCtx.Err() != nil {
+	if stored, err = s.changer.CommitRoles(graceCtx); err != nil && graceCtx.Err() != nil {
 		err = txn.Undecided(s.db.o.Log).WithDetail("Only the transaction's changes of roles may take effect.")
 	}
-	return undo, err
+	return stored, err
 }
 
 // asLeaderChangeError returns a serialization failure if the log has refused a write because the leader changed, and nil for any other error.

@@ -80,6 +80,8 @@ type StandingPlan struct {
 	// NeedsSession is set if no circuit can maintain the query, so that it must be run again in a session (Standing.Run). Untracked is set if its
 	// result can also change while no stored row does, as when it reads a system catalog.
 	NeedsSession, Untracked bool
+
+	reads []auth.Read // those of the subscriber for which it was planned
 }
 
 // ErrRedefined ends a subscription because the relations, policies or settings on which its query depends have changed since it was planned.
@@ -120,7 +122,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 	ctx, done := s.beginActivity(ctx, r.Text)
 	defer done()
 	return s.clientError(ctx, errs.Guard(func() (err error) {
-		p := &StandingPlan{Columns: prep.columns, Settings: s.parsedSettings().Settings}
+		p := &StandingPlan{Columns: prep.columns, Settings: s.parsedSettings().Settings, reads: prep.calls.Reads}
 		if p.Query, q.Arguments, err = s.extractArguments(ctx, prep, params); err != nil {
 			return err
 		}
@@ -299,6 +301,9 @@ func (q *Standing) RunNoting(ctx context.Context, held route.Version, past log.P
 	return q.replan(ctx, held, func(ctx context.Context, s *Session, p *StandingPlan) error {
 		s.routines.onPrepare = reads.addStatement
 		if held == nil {
+			if err := auth.CheckPast(s.guard().ReadsSince(p.reads...), past); err != nil {
+				return err
+			}
 			s.settings.Fix("miracledb.as_of", past.String())
 		}
 		r, err := route.Prepare(ctx, p.Plan)

@@ -131,6 +131,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 		return old, err
 	}
 	s.position = p
+	c.dateAccess(old, s, r, p)
 	if r.Prune != nil {
 		c.mu.history.prune(r.Prune)
 		return s, nil

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
 )
 
 // Right is a set of privileges on an object, numbered as in PostgreSQL (AclMode).
@@ -114,6 +115,9 @@ type Grant struct {
 	By      uint32 `json:"by"`
 	Rights  Right  `json:"rights"`
 	Options Right  `json:"options,omitempty"`
+	// Since is the Position from which the grantee has had, without a break, the privilege by which the object is read: SELECT, or USAGE of a
+	// schema, or CONNECT to a database. A Catalog sets it.
+	Since log.Position `json:"-"`
 }
 
 // ACL is the list of grants on an object. nil stands for the default of the object's class, before the first GRANT: see Access.Grants.

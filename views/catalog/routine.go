@@ -12,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 )
 
 // RoutineKind is what a routine is called in messages.
@@ -27,6 +28,8 @@ const (
 // Routine is a function, procedure or aggregate that a user created. Its id is its OID. It is immutable once published.
 type Routine struct {
 	ID delta.RelationID `json:"id"`
+	// Since is the Position of this definition. A Catalog sets it.
+	Since log.Position `json:"-"`
 	// Database is 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"`

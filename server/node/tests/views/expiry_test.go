@@ -5,11 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/miracledb/miracledb/server/node/nodetest"
-	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 // The replacement is allowed because no event has expired, and its running totals need the events until it has committed.
@@ -30,35 +26,20 @@ func TestNoRowExpiresBetweenAReplacementAndItsCommit(t *testing.T) {
 	nodetest.Eventually(t, p.c, "SELECT count(*) FROM s", "2")
 }
 
-func TestAReadOfThePastWarnsOfExpiredRows(t *testing.T) {
+func TestAReadOfThePastFailsForExpiredRows(t *testing.T) {
 	p := startPipeline(t, "retention = '1 minute'")
 	p.exec("CREATE MATERIALIZED VIEW recent WITH (retention = '1 minute') AS TABLE s", "INSERT INTO s VALUES (1)", "TABLE recent")
-	asOf := fmt.Sprintf("SET miracledb.as_of = '%v'", p.s.Log.End())
-	var warnings []string
-	config := p.c.Config()
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warnings = append(warnings, n.Message) }
-	reader, err := pgx.ConnectConfig(t.Context(), config)
-	fixture.MustSucceed(t, err)
-	defer func() { _ = reader.Close(t.Context()) }()
+	reader := p.s.Connect(t)
 	const counts = "SELECT count(*), (SELECT count(*) FROM recent) FROM s"
-	nodetest.Exec(t, reader, asOf)
-	nodetest.Expect(t, reader, counts, "1|1")
-	if len(warnings) > 0 {
-		t.Errorf("nothing has expired, but the warnings are %q", warnings)
-	}
-	p.now.Advance(2 * time.Minute)
-	nodetest.Eventually(t, p.c, counts, "0|0")
-	nodetest.Expect(t, reader, counts, "0|0")
-	if len(warnings) != 2 {
-		t.Errorf("the warnings are %q, want one for each relation", warnings)
-	}
-	p.exec("INSERT INTO s VALUES (2)", "TABLE recent")
-	warnings = nil
 	nodetest.Exec(t, reader, fmt.Sprintf("SET miracledb.as_of = '%v'", p.s.Log.End()))
 	nodetest.Expect(t, reader, counts, "1|1")
-	if len(warnings) > 0 {
-		t.Errorf("nothing has expired since, but the warnings are %q", warnings)
-	}
+	p.now.Advance(2 * time.Minute)
+	nodetest.Eventually(t, p.c, counts, "0|0")
+	nodetest.Refused(t, reader, "SELECT count(*) FROM s", "72000")
+	nodetest.Refused(t, reader, "SELECT count(*) FROM recent", "72000")
+	p.exec("INSERT INTO s VALUES (2)", "TABLE recent")
+	nodetest.Exec(t, reader, fmt.Sprintf("SET miracledb.as_of = '%v'", p.s.Log.End()))
+	nodetest.Expect(t, reader, counts, "1|1")
 }
 
 // A group whose input has expired keeps a stored NULL, because that may stand for a column which the view did not have yet.

@@ -1,0 +1,232 @@
+package auth
+
+import (
+	"math"
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// This file has the one rule for all that shows more than a relation's present rows: earlier states, changes, the records of its topic and
+// its rejected records. SELECT reaches back to the Position from which the role has been able to select without a break (ReadsSince). The
+// whole past is for superusers, owners, and roles with an ACL that allows Read on the relation's topic.
+
+// never is later than every Position.
+var never = log.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}
+
+func later(a, b log.Position) log.Position {
+	if a.Less(b) {
+		return b
+	}
+	return a
+}
+
+func earlier(a, b log.Position) log.Position {
+	if a.Less(b) {
+		return a
+	}
+	return b
+}
+
+// Read is a relation that a statement reads with the privileges of a role: its own, or that of a view's owner.
+type Read struct {
+	Role     uint32
+	Relation *catalog.Relation
+}
+
+// joined returns the Position from which the role has been a member of each role, by the oldest chain of memberships. If inheriting is set,
+// only the chains that pass privileges on count.
+func (w *Subject) joined(inheriting bool) map[uint32]log.Position {
+	since := map[uint32]log.Position{w.Role.OID: w.Role.Since}
+	for todo := []*access.Role{w.Role}; len(todo) > 0; todo = todo[1:] {
+		member := todo[0]
+		if inheriting && !member.Inherit {
+			continue
+		}
+		for _, m := range member.MemberOf {
+			at := later(later(since[member.OID], member.Since), m.Since)
+			known, isKnown := since[m.Role]
+			if of := w.Roles.byOID[m.Role]; of != nil && (!isKnown || at.Less(known)) {
+				since[m.Role] = at
+				todo = append(todo, of)
+			}
+		}
+	}
+	return since
+}
+
+// heldSince returns the Position from which an ACL has given the role a privilege, or never. joined is the result of Subject.joined.
+func (w *Subject) heldSince(acl catalog.ACL, right catalog.Right, joined map[uint32]log.Position) log.Position {
+	since := never
+	for _, g := range acl {
+		if g.Rights&right != 0 && (g.To == catalog.Everybody || w.inherits[g.To]) {
+			since = earlier(since, later(g.Since, later(joined[g.To], w.Role.Since)))
+		}
+	}
+	if at, ok := joined[readAllData]; ok && (right == catalog.Select || right == catalog.Usage) {
+		since = earlier(since, at)
+	}
+	return since
+}
+
+// ReadsSince returns the Position from which the role may read a relation's past, or zero for all of it. snap must be committed.
+func (w *Subject) ReadsSince(snap *catalog.Snapshot, r *catalog.Relation) log.Position {
+	if of, ok := snap.ByID(r.Of); ok && r.Kind == catalog.Rejected {
+		r = of
+	}
+	if w.Super || w.hasReadACL(r) || r.Kind != catalog.View && w.Owns(&r.Access) {
+		return log.Position{}
+	}
+	var since log.Position
+	// A view reads with the privileges of its owner, which a member of the owner has had only since it joined.
+	if r.Kind == catalog.View {
+		since = w.MemberSince(r.OwnerID())
+		if w.Owns(&r.Access) {
+			return since
+		}
+	}
+	joined := w.joined(true)
+	since = later(since, later(w.selectsSince(r, joined), r.FilteredSince))
+	if !w.Bypasses(r) { // Any membership may have brought a policy.
+		for _, at := range joined {
+			since = later(since, at)
+		}
+	}
+	// The owner of a view needs neither of the next two privileges for the view's inputs.
+	id := DatabaseOf(r)
+	if d, ok := snap.DatabaseByID(id); ok && w.May(&d.Access, catalog.ClassDatabase, catalog.Connect) {
+		since = later(since, w.heldSince(d.Grants(catalog.ClassDatabase), catalog.Connect, joined))
+	}
+	if ns, ok := snap.In(id).Namespace(r.Schema); ok {
+		if at := w.heldSince(ns.Grants(catalog.ClassSchema), catalog.Usage, joined); at != never {
+			since = later(since, at)
+		}
+	}
+	return since
+}
+
+func (w *Subject) hasReadACL(r *catalog.Relation) bool {
+	if r.TopicName == "" || w.Roles.acls == nil || w.Role.Name == "" {
+		return false
+	}
+	_, allowed, denied := w.Roles.acls.Verdict(access.User(w.Role.Name), "", access.Read, access.Topic, r.TopicName)
+	return allowed && !denied
+}
+
+// selectsSince returns the Position from which the role has had SELECT on a relation, or else on all the columns that it may select.
+func (w *Subject) selectsSince(r *catalog.Relation, joined map[uint32]log.Position) log.Position {
+	since := w.heldSince(r.Grants(r.Class()), catalog.Select, joined)
+	if since != never {
+		return since
+	}
+	var columns []log.Position
+	for i := range r.Columns {
+		if at := w.heldSince(r.Columns[i].ACL, catalog.Select, joined); at != never {
+			columns = append(columns, at)
+		}
+	}
+	if len(columns) == 0 {
+		return never
+	}
+	return slices.MaxFunc(columns, log.Position.Compare)
+}
+
+// MemberSince returns the Position from which the role has been able to become another one. It is zero for the role itself, for a superuser,
+// and for a role that is no member.
+func (w *Subject) MemberSince(role uint32) log.Position {
+	if w.Super || role == w.Role.OID {
+		return log.Position{}
+	}
+	return w.joined(false)[role]
+}
+
+// CallsSince returns the Position from which the role has been able to call a routine in its present form. A SECURITY DEFINER routine reads
+// no earlier state for the role.
+func (w *Subject) CallsSince(r *catalog.Routine) log.Position {
+	since := w.MemberSince(r.OwnerID())
+	if w.Owns(&r.Access) {
+		return since
+	}
+	return later(since, later(r.Since, w.heldSince(r.Grants(catalog.ClassFunction), catalog.Execute, w.joined(true))))
+}
+
+// ReadsSince returns the Position from which a statement may read the past, given all that it reads. Rows that are never changed or deleted
+// set no limit, because their past is a part of their present.
+func (g *Guard) ReadsSince(reads ...Read) (since log.Position) {
+	snap := g.Catalog()
+	for _, read := range reads {
+		if hasPast(snap, read.Relation) {
+			since = later(since, g.since(snap, read))
+		}
+	}
+	return since
+}
+
+// hasPast reports whether an earlier state of a relation may have rows that its present state lacks.
+func hasPast(snap *catalog.Snapshot, r *catalog.Relation) bool {
+	switch r.Kind {
+	case catalog.Table, catalog.MaterializedView, catalog.Rejected:
+		return !r.OnlyAdds() && !r.Temporary()
+	case catalog.View:
+		// A function in the view's query is checked by itself.
+		return slices.ContainsFunc(r.DependsOn, func(id delta.RelationID) bool {
+			in, ok := snap.ByID(id)
+			return !ok || hasPast(snap, in)
+		})
+	}
+	return false
+}
+
+// since applies Subject.ReadsSince to the committed roles and definitions, in which alone the privileges are dated.
+func (g *Guard) since(snap *catalog.Snapshot, read Read) log.Position {
+	r := read.Relation
+	if committed, ok := snap.ByID(r.ID); ok {
+		r = committed
+	}
+	w := g.who(g.Roles().Name(read.Role), snap, r)
+	since := w.ReadsSince(snap, r)
+	if g.User == "" || g.User == w.Role.Name || since.IsZero() {
+		return since
+	}
+	return later(since, g.who(g.User, snap, r).MemberSince(read.Role))
+}
+
+// CheckPast fails with 42501 if a Position is before since, a result of ReadsSince.
+func CheckPast(since, at log.Position) error {
+	if !at.Less(since) {
+		return nil
+	}
+	e := denied("permission denied for the past at position %v", at).WithHint("%s", wholePastHint)
+	if since == never {
+		return e
+	}
+	return e.WithDetail("The role's privileges reach back to position %v.", since)
+}
+
+const wholePastHint = "The whole past of a relation is for its owner, and for roles with an ACL that allows Read on its topic."
+
+// MayReadRecords fails with 42501 if the records of a table or stream, stored or rejected, may have values that were gone before the role could
+// select them. A table's records are its whole past. A stream's records are its rows, unless it has been narrowed.
+func (g *Guard) MayReadRecords(read Read) error {
+	snap, r := g.Catalog(), read.Relation
+	if of, ok := snap.ByID(r.Of); ok && r.Kind == catalog.Rejected {
+		r = of
+	}
+	if !r.IsTableOrStream() || r.Kind == catalog.Stream && r.NarrowedAt.IsZero() {
+		return nil
+	}
+	since := g.since(snap, read)
+	if since.IsZero() {
+		return nil
+	}
+	wasNarrowed := !r.NarrowedAt.IsZero() && !since.Less(r.NarrowedAt)
+	if !wasNarrowed && (r.Kind == catalog.Stream || !g.MayHaveLostRows(r, since)) {
+		return nil
+	}
+	return denied("permission denied for the records of %s", r.Name).
+		WithDetail("They may have rows or columns that were deleted before the role could select them.").
+		WithHint("Follow the rows with changes() or a subscription. %s", wholePastHint)
+}

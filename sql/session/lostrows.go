@@ -1,0 +1,121 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// This file finds out whether a table had only been added to when a role got its privileges. Its topic then has nothing that the role could
+// not select, and the grant opens it.
+
+const (
+	// maxRecordsBeforeGrant bounds the records that are compared, while a consumer's first fetch waits.
+	maxRecordsBeforeGrant = 100_000
+	// lostRowsWithin bounds the time for that, in which the schema registry may be asked.
+	lostRowsWithin = 20 * time.Second
+)
+
+// topicUntil is the records of a topic up to a Position.
+type topicUntil struct {
+	topic log.TopicID
+	at    log.Position
+}
+
+// errMayHaveLost ends the search for a changed or deleted row.
+var errMayHaveLost = errors.New("a row may have been changed or deleted")
+
+// mayHaveLostRows implements auth.Guard.MayHaveLostRows. Each fetch of a consumer asks it, so a result is remembered. A failure is not.
+func (d *Database) mayHaveLostRows(rel *catalog.Relation, at log.Position) bool {
+	if lost, ok := d.lostRows.Load(topicUntil{rel.Topic, at}); ok {
+		return lost.(bool)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lostRowsWithin)
+	defer cancel()
+	err := d.checkOnlyAdded(ctx, rel, at)
+	if err == nil || errors.Is(err, errMayHaveLost) {
+		d.lostRows.Store(topicUntil{rel.Topic, at}, err != nil)
+	}
+	return err != nil
+}
+
+// checkOnlyAdded fails with errMayHaveLost unless each record of a table up to a Position has added a row with a key of its own.
+func (d *Database) checkOnlyAdded(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	then := rel
+	for _, layout := range d.o.Catalog.Layouts(rel) {
+		if !at.Less(layout.From) {
+			then = layout.Relation
+		}
+	}
+	// A rewrite may give a row another key, and the action of a foreign key may change a row without a record.
+	changesUnseen := then.Replaces != 0 || slices.ContainsFunc(rel.ForeignKeys, func(fk catalog.ForeignKey) bool {
+		acts := func(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
+		return acts(fk.OnDelete) || acts(fk.OnUpdate)
+	})
+	keys := addedKeys{rel: then, finder: ingest.NewKeyFinder(d.o.Catalog, then, d.o.Codec), seen: map[string]bool{}}
+	topic, _ := d.o.Log.TopicByID(rel.Topic)
+	var count int64
+	for i := range topic.Partitions {
+		partition := log.Partition{Topic: rel.Topic, Index: i}
+		end, endErr := d.o.Log.EndAt(partition, at)
+		bounds, err := d.o.Log.Bounds(partition)
+		if err := cmp.Or(endErr, err); err != nil {
+			return err
+		}
+		if end <= bounds.Start {
+			continue
+		}
+		if count += end; changesUnseen || bounds.Start > 0 || count > maxRecordsBeforeGrant {
+			return errMayHaveLost
+		}
+		reader := record.NewReader(d.o.Log, partition, 0, end)
+		for err == nil && reader.Next(ctx) {
+			err = keys.add(reader.Batch(), log.Effect{Partition: partition, Position: at})
+		}
+		if err := cmp.Or(reader.Err(), keys.finder.Err(), err); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addedKeys are the keys of a table's records.
+type addedKeys struct {
+	rel    *catalog.Relation
+	finder *ingest.KeyFinder
+	seen   map[string]bool
+}
+
+// add notes the keys of a batch. It fails with errMayHaveLost for a deletion, and for a key that is not new or cannot be read.
+func (k *addedKeys) add(b record.Batch, effect log.Effect) error {
+	if b.Control() {
+		return nil
+	}
+	var it record.Iterator
+	if err := it.Reset(b); err != nil {
+		return err
+	}
+	for it.Next() {
+		r := it.Record()
+		key := r.Key // A table without a primary key has its hidden key there.
+		if k.rel.ErasableKey() != nil {
+			if digest := k.finder.Digest(r, effect); digest != (log.KeyDigest{}) {
+				key = digest[:]
+			} else if key != nil {
+				return errMayHaveLost
+			}
+		}
+		if r.Value == nil || key != nil && k.seen[string(key)] {
+			return errMayHaveLost
+		}
+		k.seen[string(key)] = true
+	}
+	return it.Err()
+}
