@@ -12,6 +12,7 @@ import (
 // explain answers EXPLAIN. With ANALYZE it runs the statement and discards its rows.
 func (s *frame) explain(ctx context.Context, p *prepared, st *plan.Explain, args []row.Value) (_ *result, err error) {
 	inner := &prepared{statement: p.statement, plan: st.Statement, columns: s.resultColumns(st.Statement)}
+	inner.calls.Reads = p.calls.Reads
 	if named, ok := st.Statement.(*plan.Execute); ok {
 		if inner, args, err = s.bindNamed(ctx, named, args); err != nil {
 			return nil, err

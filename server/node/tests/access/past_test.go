@@ -173,6 +173,8 @@ func TestThePastThroughViewsAndFunctions(t *testing.T) {
 		nodetest.Exec(t, ann, "ROLLBACK")
 		wantAsOf(t, ann, granted, query, "kept")
 	}
+	wantAsOf(t, ann, before, "EXPLAIN ANALYZE SELECT FROM t WHERE name = 'classified'", "42501")
+	wantAsOf(t, ann, before, "EXPLAIN ANALYZE EXECUTE p", "42501")
 	wantAsOf(t, ann, before, "SELECT count(*) FROM other", "0")
 	wantAsOf(t, admin, before, "SELECT defined()", "classified")
 	if answer := resumeAnswer(t, s, "ann", "TABLE plain", granted.String()); !strings.Contains(answer, `"new"`) {
@@ -203,8 +205,10 @@ func TestRecordsNeedAGrantFromBeforeTheyWereLost(t *testing.T) {
 		wantTopic(t, s, "auditor", "t", true)
 		const rejected = "SELECT count(*) FROM %s__rejected"
 		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "early"), fmt.Sprintf(rejected, "t"), "0", fmt.Sprintf(rejected, "narrowed"), "0")
-		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), fmt.Sprintf(rejected, "whole"), "0", fmt.Sprintf(rejected, "narrowed"), "42501",
-			"SELECT count(*) FROM changes('narrowed__rejected', snapshot => true, follow => false)", "42501")
+		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), fmt.Sprintf(rejected, "whole"), "0", fmt.Sprintf(rejected, "narrowed"), "42501")
+		if answer := resumeAnswer(t, s, "late", "TABLE narrowed__rejected", "0/0"); !strings.Contains(answer, "42501") {
+			t.Errorf("a subscriber of rejected records: %s", answer)
+		}
 		s.Stop(t)
 		s = nodetest.StartOn(t, s.Data)
 	}
