@@ -70,7 +70,7 @@ func (s *Subscription) run(ctx context.Context, send func(...*Batch) error) erro
 
 // followsEvents reports whether the subscriber only follows events and keeps no rows, so that a new definition changes nothing that it has.
 func (s *Subscription) followsEvents() bool {
-	return s.request.Follow || s.result.rel.Events != nil && !s.request.Snapshot || s.result.followsView
+	return s.request.Follow || s.result.rel.Events != nil && !s.result.mirror || s.result.followsView
 }
 
 // reopen plans the query again, for the events after the last that was sent.
@@ -174,6 +174,9 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	from, given := s.signer.Verify(s.request.From)
 	if !given && !oldest.IsZero() {
 		return errs.New(errs.NotFound, "a user of an identity provider can resume only from a token that this subscription has sent to that user")
+	}
+	if r.store() != nil && !oldest.IsZero() && oldest.Less(r.query.ReadsSince()) { // Past events are present rows.
+		return errs.New(errs.NotFound, "the token is older than the role's privileges")
 	}
 	if err := r.o.checkTimeline(from, s.at.end()); err != nil {
 		return err
