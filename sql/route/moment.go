@@ -108,7 +108,7 @@ func (s *Frame) acquireAtMoment(ctx context.Context, r *Route) (Version, error) 
 	shared := s.sharedSource(r)
 	if shared == nil || shared.version == nil {
 		if s.session.Modes().Stale && r.readsViews && !r.hasNestedQueries && !s.Writes && !s.holdsNewestRows() {
-			if h, err := s.acquireStale(ctx, r.relations); h != nil || err != nil {
+			if h, err := s.acquireStale(ctx, s.session.ReadsSince(s.Reads...), r.relations); h != nil || err != nil {
 				return h, err
 			}
 		}

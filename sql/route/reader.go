@@ -167,10 +167,10 @@ func (s *Reader) holdsNewestRows() bool {
 	return tx != nil && (s.hasWrittenNewestRows || tx.LocksRows())
 }
 
-// acquireStale returns the newest version that has the views among relations, however old it is. It returns nil if a relation had another
-// definition in that version.
-func (s *Reader) acquireStale(ctx context.Context, relations []*catalog.Relation) (Version, error) {
-	h, err := s.awaitVersion(ctx, log.Position{}, relations...)
+// acquireStale returns the newest version that has the views among relations, however old it is, provided that it is not before since. It
+// returns nil if a relation had another definition in that version.
+func (s *Reader) acquireStale(ctx context.Context, since log.Position, relations []*catalog.Relation) (Version, error) {
+	h, err := s.awaitVersion(ctx, since, relations...)
 	if err != nil {
 		return nil, err
 	}
