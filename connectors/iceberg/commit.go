@@ -12,7 +12,6 @@ import (
 	"time"
 
 	ice "github.com/apache/iceberg-go"
-	"github.com/apache/iceberg-go/catalog/rest"
 	iceio "github.com/apache/iceberg-go/io"
 	"github.com/apache/iceberg-go/table"
 	"github.com/google/uuid"
@@ -27,9 +26,6 @@ const (
 	// rowsKind ends the names of the data files that this package writes.
 	rowsKind = "miracledb"
 )
-
-// refusals are the errors after which a commit has certainly not taken effect.
-var refusals = []error{table.ErrCommitFailed, rest.ErrBadRequest, rest.ErrUnauthorized, rest.ErrForbidden}
 
 // commit is the next snapshot of a table while it is being built.
 type commit struct {
@@ -150,18 +146,31 @@ func (c *commit) clear() {
 	}
 }
 
-// writeManifests returns the manifests of the new snapshot. Only small ones, and those that lose a file, are written again.
+// writeManifests returns the manifests of the new snapshot. Only small ones, and those in which an entry changes, are written again.
 func (c *commit) writeManifests(id int64, schema *ice.Schema) (list []ice.ManifestFile, err error) {
+	repaired, err := c.repairBounds()
+	if err != nil {
+		return nil, err
+	}
+	changes := func(e ice.ManifestEntry) bool {
+		return c.removed[e.DataFile().FilePath()] || repaired[e.DataFile().FilePath()] != nil
+	}
 	type group struct {
 		spec    int
 		content ice.ManifestContent
 	}
 	groups := map[group][]ice.ManifestEntry{}
 	for _, m := range c.manifests {
-		if len(m.entries) >= manifestFiles && !slices.ContainsFunc(m.entries, func(e ice.ManifestEntry) bool { return c.removed[e.DataFile().FilePath()] }) {
+		if len(m.entries) >= manifestFiles && !slices.ContainsFunc(m.entries, changes) {
 			list = append(list, m.ManifestFile)
-		} else if g := (group{int(m.PartitionSpecID()), m.ManifestContent()}); len(m.entries) > 0 {
-			groups[g] = append(groups[g], m.entries...)
+			continue
+		}
+		g := group{int(m.PartitionSpecID()), m.ManifestContent()}
+		for _, e := range m.entries {
+			if f := repaired[e.DataFile().FilePath()]; f != nil {
+				e = ice.NewManifestEntry(ice.EntryStatusEXISTING, new(e.SnapshotID()), new(e.SequenceNum()), e.FileSequenceNum(), f)
+			}
+			groups[g] = append(groups[g], e)
 		}
 	}
 	for _, f := range c.added {
@@ -233,7 +242,7 @@ func (c *commit) summary(at log.Position) ice.Properties {
 			count("total", f)
 		}
 	}
-	summary := ice.Properties{positionProperty: at.String()}
+	summary := ice.Properties{positionProperty: at.String(), boundsProperty: "checked"}
 	for name, n := range counts {
 		summary[name] = strconv.FormatInt(n, 10)
 	}
@@ -289,11 +298,15 @@ func (c *commit) propose(ctx context.Context, operation table.Operation, at log.
 	c.proposed = true
 	next, location, err := c.lake.catalog.CommitTable(ctx, c.table.Identifier(), requirements, updates)
 	if err != nil {
-		c.proposed = !slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
-		return fmt.Errorf("committing to the Iceberg catalog: %w", err)
+		now := c.reconcile(ctx, s)
+		if now == nil {
+			return fmt.Errorf("committing to the Iceberg catalog: %w", err)
+		}
+		next, location = now.Metadata(), now.MetadataLocation()
 	}
 	c.discard()
 	c.table = table.New(c.table.Identifier(), next, location, c.table.FS, c.lake.catalog)
+	c.removeRejected()
 	c.dropOldMetadata(meta)
 	return nil
 }

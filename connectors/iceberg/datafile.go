@@ -40,6 +40,8 @@ type parquetFile struct {
 	builder *array.RecordBuilder
 	// rows counts all of them, and size the bytes of those in builder.
 	rows, size int
+	// withNaN are the ids of the fields that have a NaN.
+	withNaN []int
 }
 
 func (c *commit) createParquet(schema *ice.Schema, kind string) (*parquetFile, error) {
@@ -72,6 +74,11 @@ func (f *parquetFile) flush() error {
 	if group.NumRows() == 0 {
 		return nil
 	}
+	for i, column := range group.Columns() {
+		if hasNaN(column) {
+			f.withNaN = append(f.withNaN, f.schema.Field(i).ID)
+		}
+	}
 	return f.writer.Write(group)
 }
 
@@ -95,7 +102,11 @@ func (f *parquetFile) close(in partition, deletesFrom *string) (ice.DataFile, er
 	if deletesFrom != nil {
 		args.Content, args.ReferencedDataFile = ice.EntryContentPosDeletes, deletesFrom
 	}
-	return table.DataFileFromMetadata(args)
+	described, err := table.DataFileFromMetadata(args)
+	if err != nil || deletesFrom != nil {
+		return described, err
+	}
+	return withoutBounds(described, in, append(unboundedFields(footer), f.withNaN...))
 }
 
 // addDeletes adds a file with the position deletes of one data file, and returns its path.

@@ -2,7 +2,7 @@
 //
 // An Exporter brings one table to one version of its relation. It uploads Parquet files (datafile.go) and commits them in one snapshot
 // together with the version's Position (commit.go). The catalog accepts the snapshot only on top of the one that it was built from, so neither
-// a crash nor a former leader can export a row twice.
+// a crash nor a former leader can export a row twice. The files of a failed commit stay until the table shows that it has not taken effect (proposal.go).
 //
 // A stream's table grows by the rows after its Position (stream.go), and keeps those that expire locally. The table of any other relation
 // is a mirror (mirror.go): changes become new files and position deletes, for which a local index finds the rows (index.go). When the index

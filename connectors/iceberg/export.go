@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -38,6 +39,8 @@ const (
 	ownerProperty    = "miracledb.owner"
 	streamProperty   = "miracledb.stream"
 	fieldsProperty   = "miracledb.fields"
+	// boundsProperty is in the summaries of snapshots only.
+	boundsProperty = "miracledb.bounds"
 )
 
 // Source identifies the database that writes a table. A restored copy is another source than its original.
@@ -92,6 +95,8 @@ type Exporter struct {
 
 	manifests []manifest
 	mirror    *mirrorState // nil: it is read from Dir
+	// proposals are the failed commits that may still take effect.
+	proposals []proposal
 	// unexpired is how many snapshots the last expiry left: tags can keep more than are wanted.
 	unexpired int
 }
@@ -129,7 +134,7 @@ func (e *Exporter) unchanged(ctx context.Context, v *version.Version) bool {
 	if e.rel.OnlyAdds() {
 		return e.feed.StreamRows(ctx, v, e.rel, e.at, e.at, func(row.Row) error { return errChanged }) == nil
 	}
-	from, err := e.feed.Resume(ctx, e.rel, e.at.String())
+	from, err := e.feed.Resume(ctx, e.rel, e.at.String()+e.feed.TimelineMark())
 	return err == nil && e.feed.Changes(ctx, v, feed.ShapeOf(e.rel), from, func(feed.Change) error { return errChanged }) == nil
 }
 
@@ -158,6 +163,7 @@ func (c *commit) export(ctx context.Context, v *version.Version) (changes int64,
 		return 0, err
 	}
 	c.alive()
+	c.removeRejected()
 	at, err := c.exported(v)
 	if err != nil {
 		return 0, err
@@ -184,11 +190,11 @@ func (c *commit) is(property string) bool {
 	return c.table.Properties()[property] == c.claim()[property]
 }
 
-// current reports whether the table needs no commit for its schema or properties.
+// current reports whether the table needs no commit for its schema, properties or bounds.
 func (c *commit) current() bool {
 	_, updates := c.nextSchema()
 	return len(updates) == 0 && c.is(sourceProperty) && c.is(relationProperty) && c.is(originProperty) && c.is(ownerProperty) &&
-		c.table.Properties()[fieldsProperty] == c.layout.ids()
+		c.table.Properties()[fieldsProperty] == c.layout.ids() && c.boundsChecked()
 }
 
 // load finds the table and its file system. create makes a missing one with the layout.
@@ -253,21 +259,25 @@ func (c *commit) createTable(ctx context.Context, name table.Identifier) (*table
 	return created, nil
 }
 
+// ownSummary returns the summary of the newest snapshot that an exporter has committed, among the current one and its ancestors, or nil.
+func (c *commit) ownSummary() ice.Properties {
+	for s := c.table.CurrentSnapshot(); s != nil; s = c.table.SnapshotByID(*s.ParentSnapshotID) {
+		if s.Summary != nil && s.Summary.Properties[positionProperty] != "" {
+			return s.Summary.Properties
+		} else if s.ParentSnapshotID == nil {
+			break
+		}
+	}
+	return nil
+}
+
 // exported checks that this member may write the table, and returns the Position up to which the table has this source's commits.
 func (c *commit) exported(v *version.Version) (at log.Position, err error) {
 	properties, name := c.table.Properties(), c.target.Member.Table
 	refuse := func(format string, args ...any) (log.Position, error) {
 		return at, errs.New(errs.Conflict, "table %s of the Iceberg catalog %s: drop or rename it there, or set another namespace", name, fmt.Sprintf(format, args...))
 	}
-	text := properties[positionProperty]
-	for s := c.table.CurrentSnapshot(); s != nil; s = c.table.SnapshotByID(*s.ParentSnapshotID) { // somebody may have rolled the table back
-		if s.Summary != nil && s.Summary.Properties[positionProperty] != "" {
-			text = s.Summary.Properties[positionProperty]
-			break
-		} else if s.ParentSnapshotID == nil {
-			break
-		}
-	}
+	text := cmp.Or(c.ownSummary()[positionProperty], properties[positionProperty]) // somebody may have rolled the table back
 	if text != "" {
 		if at, err = delta.ParsePosition(text); err != nil {
 			return refuse("has an invalid %s", positionProperty)

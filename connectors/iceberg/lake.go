@@ -23,8 +23,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
+const answerTimeoutDefault = 30 * time.Second
+
 // answerTimeout bounds the wait for the answer to a request that the catalog or the object store has received. Tests lower it.
-var answerTimeout = 30 * time.Second
+var answerTimeout = answerTimeoutDefault
 
 // Config names the catalog that a server exports to. The zero value is none.
 type Config struct {
