@@ -3,9 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pglogrepl"
@@ -26,6 +24,9 @@ type table struct {
 	announced []column
 	followed  bool
 	layout    *layout
+	// locked is the last transaction for which the source could not be asked about the table, until it can be again. skipped is the last one
+	// whose rows are left to a copy.
+	locked, skipped lsn
 	// index finds rows when the replica identity is not the primary key; nil until a change needs it.
 	index *rowIndex
 	// altered says that the source's definition has changed, though the stream may never tell. No pass begins before retry.
@@ -63,6 +64,9 @@ func (w *worker) apply(ctx context.Context, m *message) error {
 	if n := len(to.columns); len(m.old) != n && len(m.old) != 0 || len(m.new) != n && m.kind != pglogrepl.MessageTypeDelete {
 		return malformed(m.kind)
 	}
+	if to.t.skipped == w.tx.commit {
+		return to.vacate(ctx, m)
+	}
 	var old found
 	if m.kind != pglogrepl.MessageTypeInsert {
 		identity := m.old
@@ -97,10 +101,15 @@ func (w *worker) target(ctx context.Context, oid uint32) (_ target, ok bool, err
 		return target{}, false, nil
 	}
 	if !t.followed && w.tx.commit >= t.Since { // an earlier transaction may have columns that are older than the table here
-		if err := w.followStream(ctx, t); err != nil {
-			return target{}, false, err
+		if t.locked != w.tx.commit {
+			if err := w.followStream(ctx, t); err != nil {
+				return target{}, false, err
+			}
 		}
-		t.followed = true
+		t.followed = t.locked == 0
+		if !t.followed && t.skipped != w.tx.commit && !sameShape(t.announced, t.Columns) { // any other alteration can be followed afterwards
+			w.leaveToCopy(t)
+		}
 		if w.leftToCopy(t) {
 			return target{}, false, nil
 		}
@@ -246,6 +255,7 @@ func (to target) insert(ctx context.Context, r row.Row, tuple []field) error {
 			to.alarm("the source inserted a row whose key was here already")
 		}
 		to.changed(r, r)
+		to.noteWritten(r)
 		return to.overwrite(ctx, r, tuple)
 	}
 	return to.written(ctx, found{}, r, tuple, err)
@@ -270,6 +280,7 @@ func (to target) written(ctx context.Context, old found, r row.Row, tuple []fiel
 	}
 	if err == nil {
 		to.changed(old.row, r)
+		to.noteWritten(r)
 	}
 	if !unfit(err) {
 		return err
@@ -312,73 +323,6 @@ func (to target) reject(ctx context.Context, old found, tuple []field, reason er
 	to.alarm("a row was rejected (%.200s)", reason)
 	key, value := to.record(tuple)
 	return to.w.replica.Reject(to.rel, reason.Error(), key, value)
-}
-
-// complete supplies the unchanged TOAST values of an update that cannot be taken from the row here. exists is false when the source no longer
-// has the row; a later change of the stream then deletes it or moves it to another key.
-func (to target) complete(ctx context.Context, m *message, old found) (exists bool, err error) {
-	lacks := false
-	for i := range m.new {
-		if m.new[i].kind == fieldUnchanged && len(m.old) > 0 && m.old[i].kind == fieldText {
-			m.new[i] = m.old[i]
-		}
-		lacks = lacks || m.new[i].kind == fieldUnchanged
-	}
-	// A reselect reads ahead of the stream. If the row moves to another key after that, the values may have been those of its key's next row.
-	moved := len(m.old) > 0 && to.w.tx.commit < to.t.Reselected
-	if !lacks || old.row != nil && !to.t.Stale && !moved {
-		return true, nil
-	}
-	return to.reselect(ctx, m.new)
-}
-
-// reselect reads the unchanged values of a tuple from the source's table.
-func (to target) reselect(ctx context.Context, tuple []field) (exists bool, err error) {
-	src := to.w.src
-	if err := src.awaitVisible(ctx, to.w.tx.xid); err != nil {
-		return false, err
-	}
-	from, names, err := src.currentNames(ctx, to.t.oid)
-	if err != nil || from == "" {
-		return false, err
-	}
-	var selected, conditions []string
-	var args [][]byte
-	for i, c := range to.columns {
-		name := "NULL" // of a column that was dropped since
-		if k := slices.IndexFunc(to.t.Columns, func(known column) bool { return known.Name == c.Name }); k >= 0 {
-			name = names[to.t.Columns[k].Number-1]
-		}
-		selected = append(selected, "NULL")
-		switch {
-		case tuple[i].kind == fieldUnchanged:
-			selected[i] = name
-		case !c.identity || to.byKey && len(to.identity) == len(to.columns) && !slices.Contains(to.rel.Key, to.places[i]):
-		case tuple[i].kind == fieldNull:
-			conditions = append(conditions, name+" IS NULL")
-		default:
-			args = append(args, []byte(tuple[i].text))
-			conditions = append(conditions, fmt.Sprintf("%s = $%d", name, len(args)))
-		}
-	}
-	result := src.PgConn().ExecParams(ctx, "SELECT "+strings.Join(selected, ", ")+", pg_current_wal_insert_lsn() FROM "+from+
-		" WHERE "+strings.Join(conditions, " AND ")+" LIMIT 1", args, nil, nil, nil).Read()
-	if result.Err != nil {
-		return false, result.Err
-	}
-	to.w.touch(to.t)
-	if len(result.Rows) == 0 {
-		to.t.Reselected, err = src.queryLSN(ctx, "pg_current_wal_insert_lsn()")
-		return false, err
-	}
-	values := fieldsOf(nil, result.Rows[0])
-	for i := range tuple {
-		if tuple[i].kind == fieldUnchanged {
-			tuple[i] = values[i]
-		}
-	}
-	to.t.Reselected, err = pglogrepl.ParseLSN(values[len(tuple)].text)
-	return true, err
 }
 
 func (w *worker) truncate(ctx context.Context, oids []uint32) error {

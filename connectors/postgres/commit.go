@@ -79,6 +79,7 @@ func (w *worker) awaitCommits() {
 			w.fail(err)
 		} else {
 			w.status.advance(c.position)
+			w.stream.hurry()
 		}
 		w.pendingBytes.Add(-c.size)
 		w.unsettled.Done()

@@ -212,6 +212,9 @@ func (w *worker) takeSnapshot(ctx context.Context, p *pass) (ok bool, err error)
 	if from == "" {
 		return false, errUnpublished
 	}
+	if err := w.awaitUnseen(ctx); err != nil {
+		return false, err
+	}
 	if err := w.beginReading(ctx, from, !p.t.Ready || p.t.check != nil); err != nil {
 		return false, err
 	}

@@ -104,14 +104,18 @@ const fingerprintSQL = `hashtextextended(concat(c.relfilenode, ` + versionsSQL +
 	(SELECT array_agg((attname, atttypid, atttypmod, attnotnull) ORDER BY attnum) FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0),
 	(SELECT array_agg(indkey::text ORDER BY indexrelid) FROM pg_index WHERE indrelid = c.oid AND (indisprimary OR indisreplident))), 0)::text`
 
-// collatedSQL is the Collated of the expression adbin. Text is ordered by code points here, and its case is mapped as by the C library
-// outside Turkish.
+// collatedSQL is the Collated of the expression adbin. It lists what is known to be computed alike here: text is ordered by code points, and
+// its case and character classes are those of the C library's Unicode locales outside Turkish. The builtin C.UTF-8 has other classes.
 const collatedSQL = `EXISTS (SELECT FROM regexp_matches(adbin::text, '(?:funcid (\d+)|minmaxtype|ROWCOMPAREEXPR)[^{]*:inputcollids? \D*([1-9]\d*)', 'g') m
 	LEFT JOIN pg_proc f ON f.oid = m[1]::oid JOIN pg_collation l ON l.oid = m[2]::oid JOIN pg_database d ON datname = current_database(),
-	LATERAL (SELECT CASE collprovider WHEN 'd' THEN datlocprovider ELSE collprovider END, CASE collprovider WHEN 'd' THEN datcollate ELSE collcollate END) k (provider, locale)
-	WHERE NOT collisdeterministic
-		OR (f.oid IS NULL OR proname ~ '^(text_|bpchar|name)(lt|le|gt|ge)$|^bt(text|name)cmp$') AND (provider = 'i' OR provider = 'c' AND locale !~ '^(C|POSIX)($|\.)')
-		OR proname ~ '^(upper|lower|initcap|casefold)$|ic(like|nlike|regex)' AND (provider = 'i' OR locale ~ '^(tr|az)_'))`
+	LATERAL (SELECT datlocprovider, datcollate, datctype, to_jsonb(d) ->> 'datlocale' WHERE collprovider = 'd'
+		UNION ALL SELECT collprovider, collcollate, collctype, to_jsonb(l) ->> 'colllocale' WHERE collprovider <> 'd') k (provider, sorts, ctype, builtin),
+	LATERAL (SELECT provider = 'c' AND ctype ~* '\.utf-?8' AND ctype !~ '^(tr|az|crh|ku|tt)_') u (unicode)
+	WHERE NOT collisdeterministic OR CASE
+		WHEN f.oid IS NULL OR proname ~ '^(text_|bpchar|name)(lt|le|gt|ge)$|^bt(text|name)cmp$' THEN provider = 'b' OR provider = 'c' AND sorts ~ '^(C|POSIX)($|\.)'
+		WHEN proname ~ 'regex|^initcap$' OR prosrc ~ 'regex' OR proname = 'substring' AND pronargs = 3 AND proargtypes[1] = 'text'::regtype THEN unicode
+		WHEN proname ~ '^(upper|lower|casefold)$|ic(like|nlike)' THEN unicode OR provider = 'b' AND builtin = 'C.UTF-8'
+		ELSE true END IS NOT TRUE)`
 
 // describeSQL describes table $2, or with 0 the tables of publications $1. A partition is left out when another publication has its root.
 const describeSQL = `

@@ -7,6 +7,7 @@
 //	               with enums.go, generated.go and rules.go for labels, generated columns and copied constraints
 //	stream.go      the replication connection; decode.go reads its messages; spool.go holds streamed transactions
 //	worker.go      the loop that takes transactions and chunks of a copy; apply.go and rows.go write their rows
+//	reselect.go    values that an update leaves out; synchronous.go has the rules for a source that waits for the subscription
 //	copy.go        the copy of a table's existing rows; load.go writes those of a large table in bulk
 //	progress.go    the stored position and table states; commit.go writes them with the rows
 //	monitor.go     lag, and the alarms of a subscription

@@ -15,21 +15,27 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// followStream alters a table to the columns that the stream has announced for it.
+// followStream alters a table to the columns that the stream has announced for it, unless the table is locked.
 func (w *worker) followStream(ctx context.Context, t *table) error {
 	if len(t.announced) == 0 && len(t.Columns) > 0 { // following would drop every column
 		return malformed(w.message.kind)
 	}
-	if err := w.src.awaitVisible(ctx, w.tx.xid); err != nil {
-		return err
-	}
-	if sameShape(t.announced, t.Columns) {
-		if now, err := w.src.fingerprints(ctx, t.oid); err != nil || now[t.oid] == t.Fingerprint {
-			return err
+	var defs []*definition
+	ok, err := w.consult(ctx, t, func(visible bool) (err error) {
+		if !visible {
+			if err := w.src.checkUnaltered(ctx, t.oid); err != nil {
+				return err
+			}
 		}
-	}
-	defs, err := w.src.describe(ctx, t.oid)
-	if err != nil || len(defs) == 0 { // the columns of a table that was dropped since are matched by name
+		if sameShape(t.announced, t.Columns) {
+			if now, err := w.src.fingerprints(ctx, t.oid); err != nil || now[t.oid] == t.Fingerprint {
+				return err
+			}
+		}
+		defs, err = w.src.describe(ctx, t.oid)
+		return err
+	})
+	if !ok || len(defs) == 0 { // the columns of a table that was dropped since are matched by name
 		return err
 	}
 	return w.follow(ctx, t, defs[0], number(t.announced, t.Columns, defs[0].Attributes))

@@ -22,6 +22,20 @@ func TestGeneratedColumnsEqualOrAbsent(t *testing.T) {
 	})
 }
 
+// The collation C knows only ASCII letters.
+func TestGeneratedColumnsUnderTheCollationC(t *testing.T) {
+	onEachVersion(t, func(p *pair) {
+		p.source(`CREATE TABLE t (id int PRIMARY KEY, a text COLLATE "C", b text COLLATE "C.utf8",
+				low text GENERATED ALWAYS AS (lower(a)) STORED, word text GENERATED ALWAYS AS (regexp_replace(a, '\W', '', 'g')) STORED,
+				start text GENERATED ALWAYS AS (substring(a FROM '\w+')) STORED, early bool GENERATED ALWAYS AS (a < 'x') STORED,
+				part text GENERATED ALWAYS AS (substring(a, 1, 2)) STORED, up text GENERATED ALWAYS AS (upper(b)) STORED);
+			INSERT INTO t VALUES (1, 'Émile', 'émile')`)
+		p.subscribe()
+		p.await(p.here, "SELECT string_agg(attname, ' ' ORDER BY attnum) FROM pg_attribute WHERE attrelid = 't'::regclass AND attgenerated <> ''", "early part up")
+		p.verified("t")
+	})
+}
+
 // In the second transaction, the stream has a row from a moment at which an ordinary column has a generated column's final name.
 func TestGeneratedColumnTakesTheNameOfAnother(t *testing.T) {
 	p := newPair(t)

@@ -77,14 +77,17 @@ func (m *monitor) lookAtSlot(ctx context.Context, src *source) error {
 	var flushed lsn
 	var retained, unconfirmed int64
 	var safe *int64
+	var awaited bool
+	var lost string
 	now := time.Now()
-	if err := src.QueryRow(ctx, `SELECT f::text, coalesce(f - restart_lsn, 0)::int8, coalesce(f - confirmed_flush_lsn, 0)::int8, safe_wal_size
-		FROM pg_current_wal_flush_lsn() f LEFT JOIN pg_replication_slots ON slot_name = $1`, src.sub.Slot).Scan(&flushed, &retained, &unconfirmed, &safe); err != nil {
+	if err := src.QueryRow(ctx, `SELECT f::text, coalesce(f - restart_lsn, 0)::int8, coalesce(f - confirmed_flush_lsn, 0)::int8, safe_wal_size,
+		`+awaitedSQL+`, `+lostSQL+` FROM pg_current_wal_flush_lsn() f LEFT JOIN pg_replication_slots s ON slot_name = $1`, src.sub.Slot).
+		Scan(&flushed, &retained, &unconfirmed, &safe, &awaited, &lost); err != nil {
 		return err
 	}
 	var state string
 	m.status.update(func(v *statusValues) {
-		v.flushed, v.RetainedBytes, state = flushed, retained, v.State
+		v.flushed, v.RetainedBytes, v.awaited, state = flushed, retained, awaited, v.State
 		if v.durable >= m.mark {
 			if m.markedAt.After(v.complete) {
 				v.complete = m.markedAt
@@ -96,6 +99,11 @@ func (m *monitor) lookAtSlot(ctx context.Context, src *source) error {
 		}
 	})
 	m.walAlarm = ""
+	if lost != "" {
+		e := explain(invalidated(src.sub, lost))
+		m.walAlarm = e.Message + ". " + e.Hint
+		return nil
+	}
 	if retained < src.sub.WALAlarm && (safe == nil || *safe > retained) {
 		return nil
 	}

@@ -97,16 +97,30 @@ func gap(sub *catalog.Subscription, format string, args ...any) error {
 		WithHint("The tables must be copied again. Here: DROP SUBSCRIPTION %s; CREATE SUBSCRIPTION again WITH (copy_data = false); then resync_table for each table.", sql.Quote(sub.Name))
 }
 
+// lostSQL is why the source has invalidated slot s, or the empty text. Before PostgreSQL 17 the reason has no column.
+const lostSQL = `coalesce(to_jsonb(s) ->> 'invalidation_reason', CASE wal_status WHEN 'lost' THEN 'wal_removed' ELSE '' END)`
+
+func invalidated(sub *catalog.Subscription, reason string) error {
+	switch reason {
+	case "wal_removed":
+		return gap(sub, "the source has removed WAL that replication slot %q needs (see its max_slot_wal_keep_size)", sub.Slot)
+	case "idle_timeout":
+		return gap(sub, "the source has invalidated replication slot %q, which was not in use (see its idle_replication_slot_timeout)", sub.Slot)
+	}
+	return gap(sub, "the source has invalidated replication slot %q (%s)", sub.Slot, reason)
+}
+
 // checkSlot fails unless the slot can deliver everything after p, and gives the slot's confirmed position. PostgreSQL itself would skip
 // to that position in silence. A zero p is set to it.
 func (s *source) checkSlot(ctx context.Context, repl *pgconn.PgConn, p *position) (confirmed lsn, err error) {
 	if err := s.checkHistory(ctx, repl, p); err != nil {
 		return 0, err
 	}
-	var fits, lost bool
+	var fits bool
+	var lost string
 	name := s.sub.Slot
 	err = s.QueryRow(ctx, `SELECT (plugin = 'pgoutput' AND database = current_database() AND NOT two_phase) IS TRUE,
-		(wal_status = 'lost') IS TRUE, coalesce(confirmed_flush_lsn, '0/0')::text FROM pg_replication_slots WHERE slot_name = $1`, name).
+		`+lostSQL+`, coalesce(confirmed_flush_lsn, '0/0')::text FROM pg_replication_slots s WHERE slot_name = $1`, name).
 		Scan(&fits, &lost, &confirmed)
 	switch gone := errors.Is(err, pgx.ErrNoRows); {
 	case gone && p.end == 0:
@@ -119,8 +133,8 @@ func (s *source) checkSlot(ctx context.Context, repl *pgconn.PgConn, p *position
 	case !fits:
 		return 0, errs.SQL(codes.ObjectNotInPrerequisiteState, "replication slot %q must be a pgoutput slot of the source's database, without two_phase", name).
 			WithHint("Here: CREATE SUBSCRIPTION ... WITH (slot_name = 'another') creates such a slot.")
-	case lost:
-		return 0, gap(s.sub, "the source has removed WAL that replication slot %q needs (see its max_slot_wal_keep_size)", name)
+	case lost != "":
+		return 0, invalidated(s.sub, lost)
 	case p.end == 0:
 		p.end = confirmed
 	case confirmed > p.end:

@@ -15,7 +15,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
-	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -28,7 +27,7 @@ const connectTimeout = 10 * time.Second
 var sessionSettings = map[string]string{
 	"client_encoding": "UTF8", "DateStyle": "ISO", "IntervalStyle": "postgres", "TimeZone": "UTC", "extra_float_digits": "3",
 	"bytea_output": "hex", "standard_conforming_strings": "on", "search_path": "", "row_security": "off",
-	"statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0",
+	"statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0", "idle_session_timeout": "0",
 	"synchronous_commit": "local", "wal_sender_timeout": "60s", "jit": "off",
 }
 
@@ -46,6 +45,9 @@ func parseConnection(text string) (*pgx.ConnConfig, error) {
 	}
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, connectTimeout)
 	maps.Copy(config.RuntimeParams, sessionSettings)
+	config.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error { // before PostgreSQL 17, this setting would fail the login
+		return conn.Exec(ctx, "SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) <> '0'").Close()
+	}
 	return config, takeKeywords(config)
 }
 
@@ -216,17 +218,6 @@ func precedes(a, b uint32) bool { return int32(a-b) < 0 }
 // sees reports whether the snapshot has the changes of a committed transaction.
 func (n snapshot) sees(xid uint32) bool {
 	return precedes(xid, n.xmax) && !slices.Contains(n.running, xid)
-}
-
-// awaitVisible waits until queries see a transaction. The stream has it earlier, by as long as a synchronous standby takes.
-func (s *source) awaitVisible(ctx context.Context, xid uint32) error {
-	backoff := clock.Backoff{First: time.Millisecond, Longest: time.Second}
-	for {
-		if n, err := s.snapshot(ctx); err != nil || n.sees(xid) {
-			return err
-		}
-		backoff.Sleep(ctx)
-	}
 }
 
 // queryLSN evaluates an expression of type pg_lsn.

@@ -39,6 +39,8 @@ type statusValues struct {
 	fingerprints map[uint32]string
 	// verified says that the worker has found its position in the source's history.
 	verified bool
+	// awaited says that the source's commits may wait for the subscription.
+	awaited bool
 	// blocked is a table that could not follow the source's definition. Its error stays until it has.
 	blocked uint32
 	// checks go from Verify to the worker.
@@ -49,6 +51,11 @@ func (s *status) update(fn func(*statusValues)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	fn(&s.mu.statusValues)
+}
+
+func (s *status) isAwaited() (awaited bool) {
+	s.update(func(v *statusValues) { awaited = v.awaited })
+	return awaited
 }
 
 // load shows what a progress table holds.

@@ -63,10 +63,10 @@ func startStream(ctx context.Context, conn *pgconn.PgConn, sub *catalog.Subscrip
 
 func (s *stream) run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		if err := s.report(ctx); err != nil {
+		if err := s.conn.Conn().SetReadDeadline(time.Now().Add(reportEvery)); err != nil { // before the report, so that no hurry is lost
 			return err
 		}
-		if err := s.conn.Conn().SetReadDeadline(time.Now().Add(reportEvery)); err != nil {
+		if err := s.report(ctx); err != nil {
 			return err
 		}
 		for due := false; !due; {
@@ -85,6 +85,13 @@ func (s *stream) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// hurry has the durable position reported at once, if the source's commits may be waiting for it. Any goroutine may call it.
+func (s *stream) hurry() {
+	if s.status.isAwaited() {
+		_ = s.conn.Conn().SetReadDeadline(time.Now()) // run meets a broken connection too
+	}
+}
+
 // read waits for a frame and gives it with those that have arrived behind it.
 func (s *stream) read() (batch []frame, err error) {
 	for size := 0; size == 0 || size < batchBytes && s.conn.Frontend().ReadBufferLen() > 0; {
@@ -101,16 +108,25 @@ func (s *stream) read() (batch []frame, err error) {
 			batch, size = append(batch, f), size+len(m.Data)
 		case *pgproto3.ErrorResponse:
 			err := pgconn.ErrorResponseToPgError(m)
-			if stateOf(err) == codes.UndefinedObject { // the source reads its publications as they were at each change
-				return nil, explain(err).WithHint("If the publication is newer than the subscription's position, here: ALTER SUBSCRIPTION ... DROP PUBLICATION ... " +
-					"WITH (refresh = false); and add it again once lag_bytes is 0.")
+			if stateOf(err) == codes.UndefinedObject {
+				return nil, missingPublication(err)
 			}
 			return nil, err
+		case *pgproto3.NoticeResponse:
+			if m.Routine == "LoadPublications" { // PostgreSQL 18 only warns, and leaves the publication's changes out
+				return nil, missingPublication(pgconn.ErrorResponseToPgError((*pgproto3.ErrorResponse)(m)))
+			}
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 			return nil, errs.SQL(codes.ConnectionFailure, "the source has ended the replication stream")
 		}
 	}
 	return batch, nil
+}
+
+// missingPublication explains that the source reads its publications as they were at each change.
+func missingPublication(err error) error {
+	return explain(err).WithHint("If the publication is newer than the subscription's position, here: ALTER SUBSCRIPTION ... DROP PUBLICATION ... " +
+		"WITH (refresh = false); and add it again once lag_bytes is 0.")
 }
 
 func (s *stream) unwrap(data []byte) (frame, error) {

@@ -61,6 +61,8 @@ type transaction struct {
 	commit  lsn
 	at      time.Time
 	changes int
+	// written has rows that it has written: see noteWritten.
+	written keySet
 }
 
 func (w *worker) warn(message, hint string) { w.logger.Warn(message, "hint", hint) }
@@ -180,7 +182,14 @@ func (w *worker) takeFrames(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	if w.reached == w.position.end || !w.status.isAwaited() {
+		return nil
+	}
+	// A commit without changes for us may be waiting too. The frames that arrive during this append share the next one.
+	if err := w.commit(ctx); err != nil {
+		return err
+	}
+	return w.settle(ctx)
 }
 
 func (w *worker) takeFrame(ctx context.Context, f frame) error {
