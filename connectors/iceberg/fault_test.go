@@ -118,8 +118,23 @@ func TestOutages(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT count(*), (SELECT lag_seconds > 0.5 FROM miracledb_publications) FROM brief", "1|t")
 	intercept.Store(nil)
 	l.check(t, c, "t", "e", "v")
+	refuse(http.MethodPost, http.StatusConflict, true) // as for a commit that is delivered twice
+	nodetest.Exec(t, c, fmt.Sprintf(changeAll, 8))
+	l.check(t, c, "t", "e", "v")
+	downAfterACommit := func() {
+		var down atomic.Bool
+		intercept.Store(new(interception(func(w http.ResponseWriter, r *http.Request, pass func(http.ResponseWriter)) {
+			if !down.Load() && r.Method != http.MethodPost {
+				pass(w)
+				return
+			} else if !down.Swap(true) {
+				pass(httptest.NewRecorder())
+			}
+			w.WriteHeader(http.StatusBadGateway)
+		})))
+	}
 	for i, outage := range []func(){func() { refuse(http.MethodPut, http.StatusForbidden, false) }, func() { refuse(http.MethodPost, http.StatusConflict, false) },
-		func() { refuse(http.MethodPost, http.StatusBadGateway, true) }} {
+		downAfterACommit} {
 		outage()
 		nodetest.Exec(t, c, fmt.Sprintf(changeAll, i+1)+"; INSERT INTO brief VALUES (2)")
 		failsWith(t, c, "%")

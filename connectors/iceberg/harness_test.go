@@ -103,7 +103,7 @@ func (l *lake) read(t *testing.T, table string) (e exported) {
 func settle(t *testing.T, c *pgx.Conn) (failure string) {
 	t.Helper()
 	nodetest.Exec(t, c, "CREATE TABLE IF NOT EXISTS marks (x int) WITH (append_only)", "INSERT INTO marks VALUES (1)")
-	end := nodetest.Text(t, c, "SELECT split_part(max(_token), '/', 2) FROM changes('marks', snapshot => true, follow => false)")
+	end := nodetest.Text(t, c, "SELECT substring(max(_token) FROM '/([0-9]+)') FROM changes('marks', snapshot => true, follow => false)")
 	behind := "SELECT state, error FROM miracledb_publications WHERE state <> 'disabled' AND (state <> 'streaming' OR split_part(position, '/', 2)::bigint < " + end + ")"
 	for until := time.Now().Add(2 * time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		switch status := nodetest.Text(t, c, behind); {
