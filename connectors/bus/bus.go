@@ -32,6 +32,8 @@ type Bus struct {
 type Source struct {
 	Relation delta.RelationID
 	From     feed.Place
+	// Key is nil unless the subscriber identifies rows by other columns than the relation's key. The subscriber closes it.
+	Key *feed.Key
 	// Now replaces From.After with the present.
 	Now bool
 	// Exact makes it an error that an append-only view is computed again with other rows. Otherwise its later rows follow.
@@ -55,6 +57,8 @@ type Subscription struct {
 	held    *views.Held[*version.Version] // nil: the version is read to its end
 	streams []*stream                     // those that have events left, by their next Position
 	started bool
+	// failure ends the subscription once the events before it have been returned.
+	failure error
 }
 
 // stream is the events of one source up to the held version.
@@ -129,13 +133,13 @@ func (s *Subscription) Catalog() *catalog.Snapshot { return s.catalog }
 // Place returns the position of a source after the events that Next has returned.
 func (s *Subscription) Place(source int) feed.Place { return s.sources[source].From }
 
-// Next returns the next events, ordered by Position, source and key; none when all up to Position are read. An error ends the subscription:
-// NotFound when the changes are no longer kept, Conflict when a relation was dropped or a view has stopped.
+// Next returns the next events, ordered by Position and source, and then as by feed.NetChanges; none when all up to Position are read. An error ends the subscription:
+// NotFound when the changes are no longer kept, Conflict when a relation was dropped or a view has stopped, 23505 while a Key is not unique.
 func (s *Subscription) Next() ([]Event, error) { return s.next(batchBytes) }
 
 func (s *Subscription) next(enough int64) (events []Event, err error) {
-	if s.held == nil {
-		return nil, nil
+	if s.held == nil || s.failure != nil {
+		return nil, s.failure
 	}
 	if !s.started {
 		if err := s.start(); err != nil {
@@ -151,8 +155,8 @@ func (s *Subscription) next(enough int64) (events []Event, err error) {
 		events, size = append(events, e), size+e.Before.Bytes()+e.After.Bytes()
 		s.sources[e.Source].From = e.Resume
 		s.streams = slices.Delete(s.streams, 0, 1)
-		if err := s.pull(first); err != nil {
-			return nil, err
+		if s.failure = s.pull(first); s.failure != nil {
+			return events, nil
 		}
 	}
 	for i := range s.sources {
@@ -181,7 +185,7 @@ func (s *Subscription) start() error {
 		st := &stream{head: Event{Source: i}}
 		st.next, st.stop = iter.Pull(func(yield func(feed.Change) bool) {
 			// The stream outlives each call of Next, and reads only what is there.
-			st.err = s.bus.Feed.Changes(context.Background(), v, s.shapes[i], source.From, func(c feed.Change) error {
+			st.err = s.bus.Feed.NetChanges(context.Background(), v, s.shapes[i], source.Key, source.From, func(c feed.Change) error {
 				if !yield(c) {
 					return errStopped
 				}

@@ -23,7 +23,12 @@ type Rows struct {
 	shape  *feed.Shape
 	before *jsonrow.Encoder
 	hidden []int
+	// owesToken says that a snapshot was asked for, and no row has been returned.
+	owesToken bool
 }
+
+// emptyOp marks the row that stands for a snapshot without rows. It has only a token.
+const emptyOp = "empty"
 
 // Rows subscribes to the changes of a relation after a token or, if the token is empty, from the present on. columns are the types that the
 // statement expects.
@@ -39,7 +44,7 @@ func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, sna
 		}
 	}
 	s, err := b.Subscribe(ctx, source)
-	return &Rows{s, shape, jsonrow.NewEncoder(shape.Schema), hidden}, err
+	return &Rows{s, shape, jsonrow.NewEncoder(shape.Schema), hidden, source.From.Snapshot}, err
 }
 
 // Next returns the next rows; none when all up to Position are read.
@@ -51,11 +56,17 @@ func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
 	if len(events) > 0 && (!events[0].Shape.SameColumns(r.shape) || relabeled(events[0].Shape, r.shape)) {
 		return nil, redefined(r.shape.Relation)
 	}
+	mark, empty := r.bus.Feed.TimelineMark(), r.owesToken && len(events) == 0
+	r.owesToken = false
+	if empty {
+		nulls := slices.Repeat(row.Row{row.Null}, len(r.shape.Schema.Columns)+1+len(r.hidden))
+		return []row.Row{append(row.Row{row.NewText(r.at.String() + mark), row.NewText(emptyOp)}, nulls...)}, ctx.Err()
+	}
 	rows := make([]row.Row, len(events))
 	for i, e := range events {
 		token, before := row.Null, row.Null
 		if !e.Resume.Snapshot {
-			token = row.NewText(e.Resume.After.String())
+			token = row.NewText(e.Resume.After.String() + mark)
 		}
 		if e.Op == feed.Update {
 			before = row.NewText(string(r.before.AppendJSON(nil, e.Before)))

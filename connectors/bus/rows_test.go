@@ -88,3 +88,19 @@ func TestChangesRefused(t *testing.T) {
 		nodetest.Refused(t, c, statement, state)
 	}
 }
+
+func TestEmptySnapshotHasAToken(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (n int PRIMARY KEY)", "CREATE TABLE e (n int NOT NULL) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT n + 0 AS n FROM t")
+	tokens := map[string]string{}
+	for _, name := range []string{"t", "e", "v"} {
+		snapshot := "FROM changes('" + name + "', snapshot => true, follow => false)"
+		nodetest.Expect(t, c, "SELECT _op, n IS NULL "+snapshot, "empty|t")
+		tokens[name] = nodetest.Text(t, c, "SELECT _token "+snapshot)
+	}
+	nodetest.Exec(t, c, "INSERT INTO t VALUES (1)", "INSERT INTO e VALUES (1)")
+	for name, token := range tokens {
+		nodetest.Expect(t, c, "SELECT _op, n FROM changes('"+name+"', since => '"+token+"', follow => false)", "insert|1")
+		nodetest.Expect(t, c, "SELECT _op FROM changes('"+name+"', snapshot => true, follow => false)", "snapshot")
+	}
+}

@@ -38,8 +38,8 @@ type Place struct {
 	// Last is the last row that was read of a stream's snapshot. It takes the place of Skip there, because older rows may have
 	// expired on one node and not on another.
 	Last columnar.Origin `json:",omitzero"`
-	// Reread makes Feed.Changes read the changes at Within from their beginning, whatever Skip says.
-	Reread bool `json:"-"`
+	// Sent takes the place of Skip among changes that Feed.NetChanges has put into another order.
+	Sent int64 `json:",omitzero"`
 }
 
 // Change is one change of one row. The rows have the columns of Shape.Schema, and may be kept.
@@ -53,7 +53,7 @@ type Change struct {
 	// Position is that of the transaction; for a view, that of the last transaction in the tick. In a cluster it is one at which all
 	// members end a tick.
 	Position log.Position
-	// Resume is the place from which reading continues after this change. Its Skip is 0 for the last change at a Position.
+	// Resume is the place from which reading continues after this change. Its Skip and Sent are 0 for the last change at a Position.
 	Resume Place
 }
 
@@ -122,57 +122,66 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 	if err := f.o.checkTimeline(text, t.from); err != nil {
 		return Place{}, err
 	}
+	if err := f.o.checkMarked(text, t.from); err != nil {
+		return Place{}, err
+	}
 	return Place{After: t.from}, (&reader{o: &f.o, rel: rel}).known(ctx, t.from)
 }
 
 // Changes calls fn for every change of a relation from a place up to a version, ordered by Position and then by key or arrival. The same place gives the
 // same changes again. Errors: NotFound when they are no longer kept, and what fn returns.
 func (f *Feed) Changes(ctx context.Context, v *version.Version, shape *Shape, from Place, fn func(Change) error) error {
-	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, place: from, skip: from.Skip, fn: fn}
+	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, fn: fn}
+	if err := f.readable(r, v, from); err != nil {
+		return err
+	}
+	from, err := n.begin(ctx, r, v, from)
+	if err != nil {
+		return err
+	}
+	if err := r.history(ctx, v, from, n.addChange); err != nil {
+		return err
+	}
+	return n.endPosition()
+}
+
+func (f *Feed) readable(r *reader, v *version.Version, from Place) error {
 	if err := r.rel.RefuseMerged("reading changes"); err != nil {
 		return err
 	}
 	if err := r.running(v); err != nil {
 		return err
 	}
-	if err := f.Continues(r.rel, from); err != nil {
-		return err
-	}
+	return f.Continues(r.rel, from)
+}
+
+// begin starts at a place, and passes on what is left of its snapshot. It returns the place from which the history is read.
+func (n *numbering) begin(ctx context.Context, r *reader, v *version.Version, from Place) (_ Place, err error) {
+	n.place, n.skip = from, from.Skip
 	n.place.Skip = 0
-	if from.Reread {
-		n.skip = 0
+	if !from.Snapshot {
+		return from, nil
 	}
-	if from.Snapshot {
-		at, err := from.After, error(nil)
-		if from.Skip == 0 { // otherwise the place has the result
-			at, err = r.snapshotAt(v, at)
+	at, resumed := from.After, from.Skip > 0
+	if !resumed { // otherwise the place has the result
+		if at, err = r.snapshotAt(v, at); err != nil {
+			return from, err
 		}
-		if err != nil {
-			return err
-		}
-		resumed := from.Skip > 0
-		from.Skip = 0
-		from.After, n.place.After, n.place.Within = at, at, at
-		if err := r.rowsAt(ctx, v, at, func(o origin, _, one row.Row) error {
-			if r.rel.Kind == catalog.Stream {
-				n.place.Skip = max(n.place.Skip, n.skip)
-				if resumed && cmp.Or(o.at.Compare(from.Last.At), cmp.Compare(o.n, from.Last.Index)) <= 0 {
-					return nil
-				}
-				n.place.Last = columnar.Origin{At: o.at, Index: o.n}
+	}
+	from.After, from.Skip, n.place.After, n.place.Within = at, 0, at, at
+	if err := r.rowsAt(ctx, v, at, func(o origin, _, one row.Row) error {
+		if r.rel.Kind == catalog.Stream {
+			n.place.Skip = max(n.place.Skip, n.skip)
+			if resumed && cmp.Or(o.at.Compare(from.Last.At), cmp.Compare(o.n, from.Last.Index)) <= 0 {
+				return nil
 			}
-			return n.add(at, nil, one)
-		}); err != nil {
-			return err
+			n.place.Last = columnar.Origin{At: o.at, Index: o.n}
 		}
-		if err := n.endPosition(); err != nil {
-			return err
-		}
+		return n.add(at, nil, one)
+	}); err != nil {
+		return from, err
 	}
-	if err := r.history(ctx, v, from, n.addChange); err != nil {
-		return err
-	}
-	return n.endPosition()
+	return from, n.endPosition()
 }
 
 // numbering gives each change its Resume place. It holds one change back, because the place of the last change at a Position has another

@@ -49,7 +49,7 @@ func (f *Feed) Continues(rel *catalog.Relation, from Place) error {
 		return nil
 	}
 	needed := []log.Position{from.After}
-	if from.Skip > 0 {
+	if from.Skip > 0 || from.Sent > 0 {
 		needed = append(needed, from.Within)
 	}
 	for _, at := range needed {

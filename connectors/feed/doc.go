@@ -24,7 +24,7 @@
 // cluster.
 //
 // Feed.Changes (changes.go) reads the same stores for connectors/bus. It returns typed rows, and each transaction's change of a row
-// separately.
+// separately. Feed.NetChanges (net.go) pairs and orders them by the key that a consumer uses, and checks that it is unique (key.go).
 //
 // The package deliberately knows no protocol, and no SQL: a Query is planned elsewhere.
 package feed

@@ -62,7 +62,7 @@ func (r *result) byAppend(w *writer, next visitor) visitor {
 
 // named wraps next so that the writer knows which event each row belongs to, and can name that event in the row's token.
 func (r *result) named(w *writer, by naming, next visitor) visitor {
-	if !r.namesEvents || !w.span.outlastsChanges() { // The token of an earlier release counts rows.
+	if !r.namesEvents {
 		return next
 	}
 	write := func(o origin, _, event row.Row) error {

@@ -178,6 +178,11 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if err := r.o.checkTimeline(from, s.at.end()); err != nil {
 		return err
 	}
+	if strings.Contains(from, MarkSeparator) { // A bare Position may come from the answer to a write.
+		if err := r.o.checkMarked(from, s.at.end()); err != nil {
+			return err
+		}
+	}
 	from, _ = version.CutTimeline(from)
 	_, mark := cutMark(from)
 	own, _ := version.CutTimeline(r.mark)
@@ -196,6 +201,9 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	misnamed := s.at.naming != byCount && !r.namesEvents || s.at.naming == byDigest && r.rel.Events == nil
 	if !oldest.IsZero() && oldest.Less(r.readableSince()) && !sameEvents || misnamed {
 		return errs.New(errs.NotFound, "%v", redefined(r.rel)) // It is not errChanged, because another plan would not help.
+	}
+	if r.namesEvents && !s.at.snapshot && !s.at.outlastsChanges() {
+		return errs.New(errs.NotFound, "the token counts rows, and names no event (from=%v%s repeats those rows)", s.at.from, r.mark)
 	}
 	if err := r.known(ctx, s.at.from); err != nil {
 		return err

@@ -2,6 +2,7 @@ package feed
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -106,12 +107,26 @@ const sourceMark = MarkSeparator + "of-"
 // TimelineMark returns the last suffix of the tokens that this node gives out. It names the database's history since its last restore.
 func (f *Feed) TimelineMark() string { return f.o.timelineMark() }
 
-func (o *Options) timelineMark() string {
+func (o *Options) timelineMark() string { return version.TimelineMark(o.forks()) }
+
+func (o *Options) forks() []log.Fork {
 	forks := o.Log.History().Forks
 	if o.Frozen && len(forks) > 0 { // Each restored shard has begun a timeline of its own, which gets no append.
 		forks = forks[:len(forks)-1]
 	}
-	return version.TimelineMark(forks)
+	return forks
+}
+
+// checkMarked fails with NotFound if a token lies after the restore at which this database has left the token's timeline. A token without
+// a mark is of the timeline before all restores.
+func (o *Options) checkMarked(text string, p log.Position) error {
+	_, timeline := version.CutTimeline(text)
+	forks := o.forks()
+	next := 1 + slices.IndexFunc(forks, func(f log.Fork) bool { return f.Timeline == timeline })
+	if next < len(forks) && p.Sequence > forks[next].At.After {
+		return errs.New(errs.NotFound, "the token is not of this restored copy of the database")
+	}
+	return nil
 }
 
 // checkTimeline is version.CheckTimeline for a resume. Errors: NotFound.

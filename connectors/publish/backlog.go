@@ -29,7 +29,7 @@ func (p *Publisher) writeBacklog(ctx context.Context, term Term, pub *catalog.Pu
 		if err != nil {
 			return err
 		}
-		defer w.events.Close()
+		defer w.close()
 		return w.catchUp(ctx)
 	})
 	if err != nil {

@@ -7,6 +7,8 @@
 // a change. The history of a table follows from the log alone. The history of a view also depends on where its steps ended, which a replay
 // of the log does not repeat. The writer therefore flushes the heap that stores the views' rows before it stores a place in a view.
 //
+// With the option key, the feed pairs each old row with the new row of the same record key, and fails while that key is not unique (feed.Key).
+//
 // A target (target.go) turns one member's changes into records, as schemachange.Records says: their topic, partition, key, timestamp, headers and
 // value. A published plain view has one member for each stream that it reads, whose rows go through the view's query one at a time (query.go).
 //

@@ -88,8 +88,8 @@ func TestWhichViewsCanBePublished(t *testing.T) {
 
 func TestFiltersAndColumnListsOfStreams(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
-	nodetest.Exec(t, c, createEvents, "INSERT INTO e VALUES ('a', 1), ('b', 0)", "CREATE PUBLICATION live FOR TABLE e WITH (topic = 'live')",
-		"CREATE PUBLICATION p FOR TABLE e (n) WHERE (n > 0 AND k <> 'x') WITH (topic = 'out', copy_data = true)",
+	nodetest.Exec(t, c, createEvents, "INSERT INTO e VALUES ('a', 1), ('b', 0)", "CREATE PUBLICATION live FOR TABLE e WITH (topic = 'live', copy_data = false)",
+		"CREATE PUBLICATION p FOR TABLE e (n) WHERE (n > 0 AND k <> 'x') WITH (topic = 'out')",
 		"ALTER TABLE e RENAME n TO m", "ALTER TABLE e RENAME at TO t", "ALTER TABLE e DROP tags", "ALTER TABLE e ADD n int", "INSERT INTO e (k, m, n) VALUES ('c', 2, 0), ('d', 0, 1)")
 	nodetest.Expect(t, c, "SELECT attnames, rowfilter FROM pg_publication_tables WHERE pubname = 'p'", "{m}|((m > 0) AND (k <> 'x'::text))")
 	for statement, state := range map[string]string{
@@ -145,7 +145,7 @@ func TestNamedKeyOfAView(t *testing.T) {
 
 const latestOfOut = "SELECT count(_value), sum((_value::json ->> 'n')::int) FROM (SELECT DISTINCT ON (_key) _value FROM out ORDER BY _key, _offset DESC) latest"
 
-// A fault stops the publication in the middle of a view's change, and the writer that goes on must know the keys before that place.
+// A fault stops the publication in the middle of a view's change.
 func TestNamedKeyAfterARestart(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, k int, n int, part int)", "INSERT INTO t VALUES (1, 1, 5, 0)",

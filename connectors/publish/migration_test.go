@@ -21,7 +21,7 @@ func TestRewriteSendsNothingToAnOwnerThatLosesAccessWithIt(t *testing.T) {
 func TestNoTransactionLeavesAGapOrARepetition(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE a (id int) WITH (append_only)", "CREATE TABLE b (id int) WITH (append_only)", "CREATE VIEW v AS TABLE a",
-		"CREATE PUBLICATION of_view FOR TABLE v WITH (topic = 'of_view')", "CREATE PUBLICATION of_stream FOR TABLE a WITH (topic = 'of_stream')",
+		"CREATE PUBLICATION of_view FOR TABLE v WITH (topic = 'of_view')", "CREATE PUBLICATION of_stream FOR TABLE a WITH (topic = 'of_stream', copy_data = false)",
 		"CREATE TABLE t (id int)", "CREATE TABLE empty (id int)", "INSERT INTO t VALUES (1)",
 		"CREATE PUBLICATION inserts FOR TABLE t, empty WITH (topic = 'new.{table}', publish = 'insert')")
 	settle(t, c)

@@ -36,9 +36,8 @@ type target struct {
 	planned *catalog.Snapshot
 	// query is nil unless the published relation is a plain view or has a row filter.
 	query *rowQuery
-	// source has the visible columns of the relation whose changes are read, and shape those of the published relation. They differ for a plain
-	// view.
-	source, shape *feed.Shape
+	// shape has the visible columns of the published relation.
+	shape *feed.Shape
 	// keySchema has all columns and the record's key. valueSchema has the columns of the record's value, whose indexes are in value. A nil
 	// value means all columns.
 	keySchema, valueSchema *row.Schema
@@ -52,8 +51,6 @@ type target struct {
 	// each batch that uses it.
 	destinations map[string]*destination
 	batch        int64
-	// written is nil unless one row can take over the record key that another row gives up.
-	written *writtenKeys
 
 	// input is the source's row, with its hidden columns NULL, from which the current record comes.
 	input row.Row
@@ -129,7 +126,7 @@ func (j *job) newTarget(snap *catalog.Snapshot, m *catalog.Member) (*target, err
 	if err != nil {
 		return nil, err
 	}
-	t := &target{job: j, records: r, authority: r.Relation, planned: snap, source: feed.ShapeOf(r.Source), shape: feed.ShapeOf(r.Relation), column: map[int]int{},
+	t := &target{job: j, records: r, authority: r.Relation, planned: snap, shape: feed.ShapeOf(r.Relation), column: map[int]int{},
 		wanted: wantedOps(j.publication), destinations: map[string]*destination{}, batch: 1, own: recordHeaders(j.publication), key: []byte{},
 		sourceColumns: visibleColumns(r.Source), input: make(row.Row, len(r.Source.Columns))}
 	for n, i := range visibleColumns(r.Relation) {
@@ -147,9 +144,6 @@ func (j *job) newTarget(snap *catalog.Snapshot, m *catalog.Member) (*target, err
 		t.value, t.valueSchema = nil, t.keySchema
 	} else if t.value == nil {
 		t.value = []int{}
-	}
-	if r.NamedKey && r.Retracts() {
-		t.written = newWrittenKeys()
 	}
 	if r.Query != nil || r.Filter != nil {
 		t.query, err = newRowQuery(r)
@@ -275,8 +269,8 @@ func (t *target) address(ctx context.Context, r row.Row) (a address, err error) 
 // keyOf returns the record key of a row, or nil if it has none. The key is valid until the next call.
 func (t *target) keyOf(e encoder, r row.Row) (key []byte, err error) {
 	columns := t.keySchema.Key
-	// In a view whose rows change, NULL identifies a group like any other value.
-	null := !slices.ContainsFunc(columns, func(i int) bool { return !r[i].IsNull() }) && !(t.records.Retracts() && t.records.Relation.Kind != catalog.Table)
+	// Where rows change, NULL identifies a row like any other value.
+	null := !slices.ContainsFunc(columns, func(i int) bool { return !r[i].IsNull() }) && !t.records.Retracts()
 	switch {
 	case len(columns) == 0 && t.conceals:
 	case len(columns) == 0:
@@ -336,10 +330,11 @@ func (t *target) send(ctx context.Context, add recordWriter, c *feed.Change, now
 		}
 		return sent, err
 	}
-	if c.Op == feed.Update && c.Before != nil && t.wanted[feed.Delete] {
+	if c.Op == feed.Update && t.wanted[feed.Delete] {
 		same, err := sameAddress(ctx, t, c.Before, t, c.After)
-		if err == nil && !same {
+		if err == nil && !same { // The row moves, and only one of its two records may take the old row back.
 			err = write(&feed.Change{Op: feed.Delete, Before: c.Before, Position: c.Position}, 0)
+			c = &feed.Change{Op: feed.Insert, After: c.After, Position: c.Position}
 		}
 		if err != nil {
 			return 0, err
@@ -357,10 +352,6 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 	a, err := t.address(ctx, c.Row())
 	if err != nil {
 		return err
-	}
-	taken := c.Op == feed.Delete && t.written.has(c.Position, a)
-	if taken && (t.publication.Option("format") != "debezium" || !t.records.Relation.HasVisibleKey()) {
-		return nil // The record that gives the key to another row has already replaced this row.
 	}
 	timestamp, err := t.timestampOf(c, a.destination, now)
 	if err != nil {
@@ -381,7 +372,7 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 	if c.Op != feed.Delete || value != nil || a.key != nil {
 		add(partition, timestamp, a.key, value, headers...)
 	}
-	if c.Op == feed.Delete && value != nil && a.key != nil && !taken && t.publication.Is("tombstones") {
+	if c.Op == feed.Delete && value != nil && a.key != nil && t.publication.Is("tombstones") {
 		add(partition, timestamp, a.key, nil, headers...)
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/connectors/bus"
@@ -36,15 +37,13 @@ const (
 	errorHeader   = "miracledb.error"
 )
 
-// errRedefined makes a writer start again with the current definitions.
-var errRedefined = errs.New(errs.Conflict, "the relation was altered while its changes were read")
-
 // writer writes the changes of a publication's relations (members) to their topics. It reads them as batches of events from package bus,
 // has each member's target encode them, and appends the records together with the members' new places, from which reading would resume.
 type writer struct {
 	*job
 	events  *bus.Subscription
 	targets []*target // by member; nil until it has had an event
+	sources []bus.Source
 	// last is the number of the batch of events that was read last.
 	last int64
 	// warned is when a skipped row was last logged.
@@ -55,17 +54,44 @@ type writer struct {
 	storedAt        log.Position
 }
 
-// newWriter returns a writer that resumes from the stored progress. The caller closes its events.
+// newWriter returns a writer that resumes from the stored progress. The caller closes it.
 func (j *job) newWriter(ctx context.Context) (*writer, error) {
 	sources := make([]bus.Source, len(j.members))
 	for i, m := range j.members {
-		sources[i] = bus.Source{Relation: m.Relation, From: j.ledger.of(m).Place}
+		key, err := j.consumerKey(m)
+		if err != nil {
+			return nil, err
+		}
+		sources[i] = bus.Source{Relation: m.Relation, From: j.ledger.of(m).Place, Key: key}
 	}
 	events, err := j.o.Bus.Subscribe(ctx, sources...)
 	if err != nil {
 		return nil, err
 	}
-	return &writer{job: j, events: events, targets: make([]*target, len(sources))}, nil
+	return &writer{job: j, events: events, targets: make([]*target, len(sources)), sources: sources}, nil
+}
+
+// consumerKey returns the key by which the consumers of a member's records identify a row, or nil if that is the relation's own key or if rows
+// are only added. Rows in different topics are different rows.
+func (j *job) consumerKey(m *catalog.Member) (*feed.Key, error) {
+	if j.publication.Options[catalog.KeyOption] == "" {
+		return nil, nil
+	}
+	r, err := schemachange.PlanRecords(j.o.Catalog.Current(), j.publication, m)
+	if err != nil || !r.Retracts() {
+		return nil, err
+	}
+	if r.Topic >= 0 && !slices.Contains(r.Key, r.Topic) {
+		return feed.NewKey(append(r.Key, r.Topic)), nil
+	}
+	return feed.NewKey(r.Key), nil
+}
+
+func (w *writer) close() {
+	w.events.Close()
+	for _, source := range w.sources {
+		source.Key.Close()
+	}
 }
 
 // write runs the publication's writer until it fails. It returns nil when the publication's definition has changed.
@@ -75,7 +101,7 @@ func (j *job) write(ctx context.Context) error {
 		return err
 	}
 	events := w.events
-	defer events.Close()
+	defer w.close()
 	for seen := (*catalog.Snapshot)(nil); seen == events.Catalog() || j.definedBy(events.Catalog()); {
 		seen = events.Catalog()
 		if err := w.catchUp(ctx); err != nil {
@@ -119,7 +145,7 @@ type part struct {
 
 // writeBatch writes a batch of events. When an event cannot be sent, all before it are written first, so the publication stops at that event.
 func (w *writer) writeBatch(ctx context.Context, batch []bus.Event) error {
-	if err := w.prepare(ctx, batch); err != nil {
+	if err := w.prepare(batch); err != nil {
 		return err
 	}
 	for {
@@ -137,51 +163,38 @@ func (w *writer) writeBatch(ctx context.Context, batch []bus.Event) error {
 	}
 }
 
-// prepare brings the encoders (targets) of the relations in a batch up to date. They also note the record keys that get rows, whose deletes
-// must not be sent (keys.go).
-func (w *writer) prepare(ctx context.Context, batch []bus.Event) error {
+// prepare brings the encoders (targets) of the relations in a batch up to date.
+func (w *writer) prepare(batch []bus.Event) error {
 	w.last++
 	for i := range batch {
 		e, t := &batch[i], w.targets[batch[i].Source]
-		var err error
-		if t == nil || t.batch != w.last {
-			t, err = w.prepareTarget(ctx, e)
+		if t != nil && t.batch == w.last {
+			continue
 		}
-		if err == nil && t.written != nil {
-			err = t.noteKey(ctx, &e.Change)
-		}
-		if err != nil {
+		if err := w.prepareTarget(e); err != nil {
 			return w.annotateError(e, err)
 		}
 	}
 	return nil
 }
 
-// prepareTarget returns the encoder (target) of a published relation, at that relation's first event in a batch. It plans the target again
+// prepareTarget readies the encoder (target) of a published relation, at that relation's first event in a batch. It plans the target again
 // if the relation has been redefined, and checks the owner's privileges for a view or a row filter.
-func (w *writer) prepareTarget(ctx context.Context, e *bus.Event) (t *target, err error) {
-	m, snap := w.members[e.Source], w.events.Catalog()
-	t = w.targets[e.Source]
-	fresh := t == nil || t.planned != snap && schemachange.Redefined(t.planned, snap, m.Published())
-	if fresh {
+func (w *writer) prepareTarget(e *bus.Event) (err error) {
+	m, snap, t := w.members[e.Source], w.events.Catalog(), w.targets[e.Source]
+	if t == nil || t.planned != snap && schemachange.Redefined(t.planned, snap, m.Published()) {
 		if t, err = w.newTarget(snap, m); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	w.targets[e.Source], t.planned, t.batch = t, snap, w.last
 	if t.query != nil { // no row may be evaluated without the privilege, because even the error could reveal it
 		if err := w.o.Allowed(w.publication.OwnerID(), t.authority, ""); err != nil {
-			return nil, err
+			return err
 		}
 		t.conceals = m.View != 0 && errs.Is(w.o.Allowed(w.publication.OwnerID(), t.records.Source, ""), errs.Denied)
 	}
-	if t.written != nil {
-		t.written.forget(e.Position)
-	}
-	if fresh {
-		err = t.recallKeys(ctx, w.ledger.of(m).Place)
-	}
-	return t, err
+	return nil
 }
 
 // annotateError adds the relation's name to an error, and for a rowFault also the Position of the commit.

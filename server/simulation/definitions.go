@@ -128,7 +128,7 @@ func (r *run) publish(o Operation) error {
 		return nil
 	}
 	r.published[name] = time.Now()
-	sql := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (topic = '%[1]s', format = 'debezium', copy_data = true)", name, relation)
+	sql := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (topic = '%[1]s', format = 'debezium', key = '%[3]s')", name, relation, views[relation].key)
 	return r.define(sql, false, func(w *world) { w.of("definitions")[name] = row{"name": name, "of": relation} })
 }
 

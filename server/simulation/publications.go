@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -34,7 +35,7 @@ func (r *run) checkPublication(at *server, name, relation string) error {
 
 // readPublished returns the sum of the changes in a publication's topic.
 func (r *run) readPublished(at *server, name string) ([]row, error) {
-	records, err := r.client.rows(at, fmt.Sprintf("SELECT _value::text AS value FROM %s WHERE _value IS NOT NULL ORDER BY _offset", name))
+	records, err := r.client.rows(at, fmt.Sprintf("SELECT _key::text AS key, _value::text AS value FROM %s WHERE _value IS NOT NULL ORDER BY _offset", name))
 	if err != nil && stateOf(err) != "42P01" { // The topic may be created with its first record.
 		return nil, r.judge("reading "+name, err)
 	}
@@ -45,13 +46,20 @@ func (r *run) readPublished(at *server, name string) ([]row, error) {
 	return got, nil
 }
 
-// addUp applies records in Debezium's format to an empty relation.
+// addUp applies records in Debezium's format to an empty relation. A record with a key may take back only the last row of that key.
 func addUp(records []row) (rows []row, err error) {
 	var texts []string
+	byKey := map[string]string{}
 	for offset, record := range records {
 		var c struct{ Before, After row }
 		if err := json.Unmarshal([]byte(record["value"]), &c); err != nil {
 			return nil, err
+		}
+		if key := record["key"]; strings.HasPrefix(key, "{") {
+			if c.Before != nil && byKey[key] != c.Before.String() {
+				return nil, fmt.Errorf("change %d removes %v, and its key %s has %s", offset, c.Before, key, byKey[key])
+			}
+			byKey[key] = c.After.String()
 		}
 		if c.Before != nil {
 			i := slices.Index(texts, c.Before.String())

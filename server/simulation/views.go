@@ -17,6 +17,8 @@ type view struct {
 	needs string
 	// index is a column for CREATE INDEX.
 	index string
+	// key is a unique column that is not the view's own key. Publications name it in their option key.
+	key string
 	// oracle is the query that gives the view's rows, if that is another one than its own.
 	oracle string
 	// closes is set for a final view. It is the event time at which a row of the oracle must be in the view.
@@ -44,12 +46,12 @@ var views = map[string]view{
 	"overall": {needs: "by_team", query: "SELECT count(*) AS teams, sum(total) + $n AS total, min(most) AS least FROM by_team WHERE n <> $mark"},
 	"joined":  {index: "ticket", query: "SELECT a.id, a.note, a.balance + $n AS balance, m.ticket FROM accounts a LEFT JOIN members m USING (team) WHERE a.id <> $mark"},
 	"outside": {query: "SELECT team, balance FROM accounts a WHERE NOT EXISTS (SELECT FROM members m WHERE m.team = a.team + $n) AND id <> $mark"},
-	"richest": {index: "id", query: "SELECT * FROM (SELECT team, id, note, row_number() OVER (PARTITION BY team ORDER BY balance DESC, id) AS place FROM accounts WHERE id <> $mark) r WHERE place <= 2 + $n"},
+	"richest": {index: "id", key: "id", query: "SELECT * FROM (SELECT team, id, note, row_number() OVER (PARTITION BY team ORDER BY balance DESC, id) AS place FROM accounts WHERE id <> $mark) r WHERE place <= 2 + $n"},
 	"running": {query: "SELECT id, note, sum(balance + $n) OVER (PARTITION BY team ORDER BY id) AS total FROM accounts WHERE id <> $mark"},
 	"tiles":   {query: "SELECT id, note, ntile(2 + $n) OVER (ORDER BY balance, id), sum(balance) OVER (PARTITION BY team) FROM accounts WHERE id <> $mark"},
 	"tied":    {query: "SELECT id, note, rank() OVER w, sum(balance + $n) OVER w FROM accounts WHERE id <> $mark WINDOW w AS (ORDER BY team)"},
 	"poorer":  {query: "SELECT id, (SELECT count(*) + $n FROM accounts b WHERE b.team = a.team AND b.balance < a.balance) AS n FROM accounts a WHERE id <> $mark"},
-	"above":   {query: "SELECT id, note FROM accounts WHERE balance > (SELECT avg(balance) + $n FROM accounts) AND id <> $mark"},
+	"above":   {key: "id", query: "SELECT id, note FROM accounts WHERE balance > (SELECT avg(balance) + $n FROM accounts) AND id <> $mark"},
 	"either":  {query: "SELECT team FROM accounts WHERE id <> $mark EXCEPT ALL SELECT team + $n FROM members"},
 	"reached": {query: "WITH RECURSIVE r (id) AS (SELECT team + $n FROM members UNION SELECT a.id FROM accounts a JOIN r ON a.balance = r.id) SELECT id FROM r WHERE id <> $mark"},
 	"counted": {query: "WITH RECURSIVE r (id, n) AS (SELECT id, $n FROM accounts WHERE id <> $mark UNION ALL SELECT id, n + 1 FROM r WHERE n < 2) SELECT * FROM r"},

@@ -64,7 +64,8 @@ func sendsOnlyJSONEvents(p *catalog.Publication, relations ...*catalog.Relation)
 	return !slices.ContainsFunc(relations, sendsChanges) && p.Option("format") == "json"
 }
 
-// copies reports whether a publication begins with the rows that a relation has. It sends a stream's history only if the option was given.
+// copies reports whether a publication begins with the rows that a relation has. CREATE PUBLICATION stores the default of
+// copy_data, because a stored publication without the option leaves out the history of streams.
 func copies(p *catalog.Publication, r *catalog.Relation) bool {
 	if r.Kind == catalog.Stream {
 		return p.Options["copy_data"] == "true" && p.Semantics >= catalog.StreamSemantics
@@ -74,7 +75,6 @@ func copies(p *catalog.Publication, r *catalog.Relation) bool {
 
 // sendCommitted waits a limited time until members have sent all committed changes, while the old definitions still apply. Whatever is left
 // is sent under the definitions of the open transaction.
-// by then is sent by the new definitions.
 func (d *definer) sendCommitted(ctx context.Context, members []*catalog.Member) {
 	if i := slices.IndexFunc(members, func(m *catalog.Member) bool { return m.Topic != "" && !m.Since.IsZero() }); i >= 0 {
 		d.s.db.o.Publisher.Drain(ctx, members[i]) // the members of a publication advance together

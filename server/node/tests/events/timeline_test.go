@@ -26,7 +26,8 @@ func TestTokensOfAnotherRestoredCopy(t *testing.T) {
 	}
 	nodetest.Exec(t, c, insert("1"))
 	nodetest.Exec(t, other, insert("10"))
-	tokens := map[string]string{}
+	const inSQL = "SELECT n FROM t WHERE n > 0"
+	tokens := map[string]string{inSQL: nodetest.Text(t, c, "SELECT _token FROM changes('t', snapshot => true, follow => false)")}
 	for _, query := range []string{"TABLE t", "TABLE plain", "SELECT n FROM e", "SELECT max(n) AS n FROM t"} {
 		tokens[query] = wantEvents(t, fixture.SubscribeEvents(t, own.HTTP, "snapshot=true&query="+url.QueryEscape(query)), 1, 1)
 	}
@@ -39,10 +40,15 @@ func TestTokensOfAnotherRestoredCopy(t *testing.T) {
 			resume := func(s *nodetest.Server, from string) *bufio.Reader {
 				return fixture.SubscribeEvents(t, s.HTTP, url.Values{"query": {query}, "from": {from}}.Encode())
 			}
-			released, _, _ := strings.Cut(token, "~in-")
-			for _, from := range []string{token, released} {
-				fixture.AwaitLine(t, resume(own, from), `"after":{"n":2}`)
+			unmarked, _, _ := strings.Cut(token, "~in-")
+			fixture.AwaitLine(t, resume(own, token), `"after":{"n":2}`)
+			// The original would give such a token. A bare Position is valid, and so is the token of an aggregate, which has a digest of the rows.
+			if strings.Contains(unmarked, "~") && !strings.Contains(query, "max") {
+				wantRefusal(t, resume(own, unmarked))
+			} else {
+				fixture.AwaitLine(t, resume(own, unmarked), `"after":{"n":2}`)
 			}
+			nodetest.Refused(t, c, "SELECT n FROM changes('t', since => '"+unmarked+"', follow => false)", "55000")
 			wantRefusal(t, resume(sibling, token))
 
 			changes := "SELECT n FROM changes('t', since => '" + token + "', follow => false)"
@@ -59,6 +65,6 @@ func TestTokensOfAnotherRestoredCopy(t *testing.T) {
 			}
 		})
 	}
-	nodetest.Exec(t, c, "SELECT undo_transaction('"+nodetest.Text(t, c, "SELECT _token FROM changes('t', since => '"+tokens["TABLE t"]+"', follow => false)")+"')")
+	nodetest.Exec(t, c, "SELECT undo_transaction('"+nodetest.Text(t, c, "SELECT _token FROM changes('t', since => '"+tokens[inSQL]+"', follow => false)")+"')")
 	nodetest.Expect(t, c, "TABLE t", "1")
 }
