@@ -28,43 +28,43 @@ func SelectsEvents(snap *catalog.Snapshot, n plan.Node) bool {
 	case *plan.Scan:
 		return CarriesEvents(snap, n.Relation)
 	}
-	_, order := withEventOrder(n, byRevision)
+	_, order := withEventOrder(n)
 	return order != nil
 }
 
 // withEventOrder returns the expressions that order the events of each key, over a copy of the plan that passes on the columns which they
 // need. order is nil if the rows of the plan do not each come from one event of a keyed stream.
-func withEventOrder(n plan.Node, by eventOrder) (_ plan.Node, order []expr.Expr) {
+func withEventOrder(n plan.Node) (_ plan.Node, order []expr.Expr) {
 	switch n := n.(type) {
 	case *plan.Scan:
 		if n.Relation.Events != nil {
-			return n, by(n)
+			return n, eventOrder(n)
 		}
 	case *plan.Secured:
-		in, order := withEventOrder(n.Input, by)
+		in, order := withEventOrder(n.Input)
 		return &plan.Secured{Input: in}, order
 	case *plan.Filter:
 		filter := *n
-		filter.Input, order = withEventOrder(n.Input, by)
+		filter.Input, order = withEventOrder(n.Input)
 		return &filter, order
 	case *plan.Project:
-		if in, order := withEventOrder(n.Input, by); order != nil {
+		if in, order := withEventOrder(n.Input); order != nil {
 			wider := project(in, slices.Concat(n.Exprs, order)...)
 			copy(wider.Cols, n.Cols)
 			return wider, plan.Identity(wider)[len(n.Exprs):]
 		}
 	case *plan.ProjectSet:
-		if wider, order := withEventOrder(&plan.Project{Output: n.Output, Input: n.Input, Exprs: n.Exprs}, by); order != nil {
+		if wider, order := withEventOrder(&plan.Project{Output: n.Output, Input: n.Input, Exprs: n.Exprs}); order != nil {
 			p := wider.(*plan.Project)
 			return &plan.ProjectSet{Output: p.Output, Input: p.Input, Exprs: p.Exprs}, order
 		}
 	case *plan.Join: // a wider left side would move the columns of the right side
-		if left, order := withEventOrder(n.Left, by); len(left.Columns()) == len(n.Left.Columns()) {
+		if left, order := withEventOrder(n.Left); len(left.Columns()) == len(n.Left.Columns()) {
 			return n, order
 		}
 	case *plan.SetOperation:
-		left, first := withEventOrder(n.Left, by)
-		right, second := withEventOrder(n.Right, by)
+		left, first := withEventOrder(n.Left)
+		right, second := withEventOrder(n.Right)
 		if n.Kind == plan.Union && n.All && first != nil && second != nil {
 			union := *n
 			union.Left, union.Right = project(left, append(plan.Identity(n.Left), first...)...), project(right, append(plan.Identity(n.Right), second...)...)
@@ -76,20 +76,13 @@ func withEventOrder(n plan.Node, by eventOrder) (_ plan.Node, order []expr.Expr)
 }
 
 // eventOrder returns the sort keys of a keyed stream's scan.
-type eventOrder func(*plan.Scan) []expr.Expr
-
-func byRevision(n *plan.Scan) []expr.Expr {
+func eventOrder(n *plan.Scan) []expr.Expr {
 	columns, e := plan.Identity(n), n.Relation.Events
-	return []expr.Expr{columns[e.Position], columns[e.Revision]}
-}
-
-func byOffset(n *plan.Scan) []expr.Expr {
 	partition, offset := n.Relation.SystemColumn(catalog.SystemPartition), n.Relation.SystemColumn(catalog.SystemOffset)
 	if partition < 0 || offset < 0 { // The user's own columns have taken these names.
-		return byRevision(n)
+		return []expr.Expr{columns[e.Position], columns[e.Revision]}
 	}
-	columns := plan.Identity(n)
-	return []expr.Expr{columns[n.Relation.Events.Position], columns[partition], columns[offset]} // an append has a key's events in one partition
+	return []expr.Expr{columns[e.Position], columns[partition], columns[offset]} // an append has a key's events in one partition
 }
 
 // EventKey returns the one key of a keyed stream whose events can pass some conjuncts, or NULL if several keys may pass.

@@ -30,20 +30,10 @@ func OfSubscriber(f *expr.Func) bool { return slices.Contains(ofSubscriber, f.Na
 // Extract splits a bound query into a Query and the arguments that it has in a session's context. With ordered, the plan also computes the keys of
 // the query's own ORDER BY. Errors are those of computing an argument.
 func Extract(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
-	return extractSorted(n, ordered, byOffset, ctx)
-}
-
-// ExtractByRow is Extract for a query that runs without a circuit. Its plan has the revision of each event as an order key, where Extract
-// has the partition and offset. Nothing sorts by that key, but stored resume tokens have a hash of the plan, so the plan must not change.
-func ExtractByRow(n plan.Node, ordered bool, ctx *expr.Ctx) (*Query, row.Row, error) {
-	return extractSorted(n, ordered, byRevision, ctx)
-}
-
-func extractSorted(n plan.Node, ordered bool, by eventOrder, ctx *expr.Ctx) (*Query, row.Row, error) {
 	q := &Query{}
 	if ordered {
 		n, q.Order = WithSortKeys(n)
-	} else if events, order := withEventOrder(n, by); order != nil {
+	} else if events, order := withEventOrder(n); order != nil {
 		n, q.ByArrival = project(events, slices.Concat(plan.Identity(n), order)...), true
 		for _, e := range order {
 			q.Order = append(q.Order, plan.SortKey{Expr: e})

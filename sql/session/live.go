@@ -204,7 +204,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 // bindLive returns the plan of a subscriber's query, with the subscriber's arguments as constants.
 //
 // binding is a text that describes the arguments and the row security policies, and is "" if the query has neither. Resume tokens depend on
-// that text through Live.Owner, so its format must stay the same across releases. fingerprint is a digest of the plan, with which Live.Check
+// that text through Live.Owner. fingerprint is a digest of the plan, with which Live.Check
 // notices that the query has changed.
 func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) (query plan.Node, binding string, fingerprint [sha256.Size]byte, err error) {
 	query = p.plan.Input()
@@ -228,8 +228,8 @@ func (s *Session) bindLive(ctx context.Context, p *prepared, r StandingRequest) 
 	defer done()
 	err = errs.Guard(func() error {
 		bound, ectx := s.withArguments(ctx, p, params)
-		// ExtractByRow evaluates the values that depend on the subscriber, such as parameters and JWT claims, and returns them as arguments.
-		q, arguments, err := parametric.ExtractByRow(bound, isOrdered(p), ectx)
+		// Extract evaluates the values that depend on the subscriber, such as parameters and JWT claims, and returns them as arguments.
+		q, arguments, err := parametric.Extract(bound, isOrdered(p), ectx)
 		if err != nil {
 			return err
 		}

@@ -233,9 +233,7 @@ func (q *Standing) identify(s *Session, prep *prepared, p *StandingPlan) {
 	for _, name := range []string{"TimeZone", "DateStyle", "IntervalStyle"} {
 		shape = strconv.AppendQuote(shape, s.settings.Value(name))
 	}
-	if p.Settings.Differences(expr.Settings{}).Has(expr.OtherStyles) { // The defaults add nothing, so that earlier tokens stay valid.
-		shape = fmt.Append(shape, p.Settings.Style.Digits, p.Settings.Style.EscapedBytes)
-	}
+	shape = fmt.Append(shape, p.Settings.Style.Digits, p.Settings.Style.EscapedBytes)
 	for _, c := range prep.columns {
 		shape = fmt.Appendf(shape, "%q %s", c.Name, c.Type.String())
 	}

@@ -117,7 +117,7 @@ func TestCheckpointAfterARestore(t *testing.T) {
 	wantEvents(t, follow(t, restore(first, "4").HTTP, query, token), 4, 4)
 }
 
-func TestReleasedTokenOfAQueryWithArguments(t *testing.T) {
+func TestTokenOfAnotherPlanResumesFromItsPosition(t *testing.T) {
 	t.Parallel()
 	if nodetest.OverKafka() {
 		t.Skip("keyed streams are refused over a Kafka cluster")
@@ -125,10 +125,15 @@ func TestReleasedTokenOfAQueryWithArguments(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE e (k text, n int) WITH (append_only, key = 'k')", "INSERT INTO e VALUES ('a', 1)")
-	const query, releasedMark = "SELECT n FROM e WHERE k = $1", "~bxh85lqr802w"
+	const query, otherMark = "SELECT n FROM e WHERE k = $1", "~bxh85lqr802w"
 	position, _, _ := strings.Cut(wantEvents(t, follow(t, s.HTTP, query, "0/0"), 1, 1), "~")
 	nodetest.Exec(t, c, "INSERT INTO e VALUES ('a', 2)")
-	wantEvents(t, fixture.SubscribeEvents(t, s.HTTP, url.Values{"query": {query}, "params": {`["a"]`}, "from": {position + releasedMark}}.Encode()), 2, 2)
+	resume := func(from string) *bufio.Reader {
+		return fixture.SubscribeEvents(t, s.HTTP, url.Values{"query": {query}, "params": {`["a"]`}, "from": {from}}.Encode())
+	}
+	wantRefusal(t, resume(position+otherMark))
+	wantEvents(t, resume(position), 2, 2)
+	fixture.AwaitLine(t, resume(position+".1.1.0"), "from="+position)
 }
 
 func TestFollowerOfAViewThatSkipsFaults(t *testing.T) {
