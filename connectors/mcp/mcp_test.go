@@ -97,7 +97,7 @@ func TestMCPSchema(t *testing.T) {
 	c := connect(t, s)
 	for uri, want := range map[string]string{"miracledb://schema": `"name":"heads"`, "miracledb://schema/public/customers": `"comment":"who buys"`} {
 		r, err := c.ReadResource(t.Context(), &sdk.ReadResourceParams{URI: uri})
-		if err != nil || len(r.Contents) != 1 || !strings.Contains(r.Contents[0].Text, want) {
+		if err != nil || len(r.Contents) != 1 || !strings.Contains(r.Contents[0].Text, want) || r.CacheScope != "private" {
 			t.Errorf("%s: %v %v", uri, r, err)
 		}
 	}

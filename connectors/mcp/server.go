@@ -26,8 +26,10 @@ var schemas = sdk.NewSchemaCache()
 
 // New makes the protocol's server.
 func New(o *Options) *sdk.Server {
+	// Each user sees other relations, and only users may see the tools, so no cache may share an answer.
+	private := func(_ context.Context, _ sdk.Request, c *sdk.Cacheable) { c.CacheScope = "private" }
 	s := sdk.NewServer(&sdk.Implementation{Name: "miracledb", Title: "MiracleDB", Version: "1"},
-		&sdk.ServerOptions{Instructions: instructions, SchemaCache: schemas, Capabilities: &sdk.ServerCapabilities{}})
+		&sdk.ServerOptions{Instructions: instructions, SchemaCache: schemas, Capabilities: &sdk.ServerCapabilities{}, SetCacheable: private})
 	addTools(s, o)
 	for i := range o.Declared {
 		o.Declared[i].add(s, o.API)
