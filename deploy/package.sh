@@ -28,7 +28,7 @@ Version: $version
 Architecture: $arch
 Maintainer: MiracleDB <packages@miracledb.invalid>
 Installed-Size: $(du -sk "$root/deb/usr" | cut -f1)
-Depends: libc6 (>= 2.36), libstdc++6 (>= 12), tzdata
+Depends: libc6 (>= 2.36), libstdc++6 (>= 12), tzdata, ca-certificates
 Section: database
 Priority: optional
 Description: a streaming database with Kafka and PostgreSQL protocols

@@ -37,6 +37,9 @@ func TestPackage(t *testing.T) {
 	if len(packages) != 1 || len(archives) != 1 {
 		t.Fatal(packages, archives)
 	}
+	if text, err := exec.Command("dpkg-deb", "-f", packages[0], "Depends").Output(); !strings.Contains(string(text), "ca-certificates") {
+		t.Errorf("without root certificates, the server cannot call anything over HTTPS: %s, %v", text, err)
+	}
 	root := filepath.Join(out, "root")
 	if text, err := exec.Command("dpkg-deb", "-x", packages[0], root).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
