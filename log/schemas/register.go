@@ -145,20 +145,6 @@ func (b *basis) refersAlike(v *Version) bool {
 	return slices.Equal(v.References, b.refs) || v.Type == schema.Avro && len(b.refs) == 0
 }
 
-// sameAsReleased finds the version that an earlier release gave to a Protobuf proposal, for a client that cannot register it again.
-func (b *basis) sameAsReleased(p *Proposal, x *schema.Schema, deleted bool) *Version {
-	earlier := *b
-	earlier.versions = slices.DeleteFunc(slices.Clone(b.versions), func(v *Version) bool { return v.Fingerprint != "" })
-	if p.Type != schema.Protobuf || len(earlier.versions) == 0 {
-		return nil
-	}
-	x, err := schema.ParseReleased(p.Type, p.Text, x.Imports)
-	if err != nil {
-		return nil
-	}
-	return earlier.same(x, deleted)
-}
-
 // follow returns the reasons why x is incompatible with the subject's live versions, at the subject's compatibility level.
 func (s *Store) follow(ctx context.Context, w *turn, b *basis, x *schema.Schema) ([]string, error) {
 	var history []*schema.Schema
@@ -237,9 +223,6 @@ func (s *Store) register(ctx context.Context, name string, p Proposal) (out *Ver
 		return out, nil // whatever the mode: producers register what they write when they start
 	}
 	if err := b.takes(name, &p); err != nil {
-		if out = b.sameAsReleased(&p, x, false); out != nil && p.ID == 0 {
-			return out, nil
-		}
 		return nil, err
 	}
 	if b.mode != Import {
@@ -417,9 +400,6 @@ func (s *Store) Find(ctx context.Context, name string, p Proposal, deleted bool)
 		return nil, err
 	}
 	if v := b.same(x, deleted); v != nil {
-		return v, nil
-	}
-	if v := b.sameAsReleased(&p, x, deleted); v != nil {
 		return v, nil
 	}
 	return nil, refuse(CodeSchemaNotFound, "Schema not found")

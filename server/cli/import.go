@@ -128,9 +128,6 @@ func sendFile(cmd *cobra.Command, server string, q url.Values, f *os.File) (json
 	if resp.StatusCode != http.StatusOK {
 		return nil, refusal(server, resp)
 	}
-	if resp.Header.Get("Content-Type") != "application/x-ndjson" { // a server of an earlier release
-		return io.ReadAll(resp.Body)
-	}
 	for lines := json.NewDecoder(resp.Body); ; {
 		var line struct {
 			Progress struct {

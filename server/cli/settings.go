@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -226,7 +227,9 @@ func (s settings) apply(c *node.Config) error {
 		}
 		switch e.Name {
 		case "kafka":
-			c.Kafka = node.Address{HostPort: e.Value, Asked: asked}
+			// The client commands read the environment and the file too, where this may name the Kafka cluster.
+			overKafka := slices.ContainsFunc(s, func(e setting) bool { return e.Name == "brokers" && e.Value != "" })
+			c.Kafka = node.Address{HostPort: e.Value, Asked: e.Source == "flag" || asked && !overKafka}
 		case "kafka-tls":
 			c.KafkaTLS = node.Address{HostPort: e.Value, Asked: true}
 		case "pg":

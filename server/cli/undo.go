@@ -44,9 +44,6 @@ With --table alone it lists the table's newest transactions.`,
 			case transaction != "":
 				return undo(cmd, conn, dry, "SELECT pg_catalog.undo_transaction($1)", transaction)
 			case timestamp != "":
-				if len(names) == 1 { // which a server of an earlier release understands too
-					return undo(cmd, conn, dry, "SELECT pg_catalog.undo_table($1::regclass, $2)", names[0], timestamp)
-				}
 				list, _ := json.Marshal(names) // texts always have an encoding
 				return undo(cmd, conn, dry, "SELECT pg_catalog.undo_tables(ARRAY(SELECT pg_catalog.jsonb_array_elements_text($1::jsonb)::regclass), $2)", string(list), timestamp)
 			}

@@ -321,6 +321,7 @@ func (c Config) validateCluster() error {
 		name string
 		set  bool
 	}{
+		{"--kafka", c.Kafka.Asked},
 		{"--kafka-tls", c.KafkaTLS.HostPort != ""},
 		{"--kafka-auth", c.KafkaAuth != "" && c.KafkaAuth != kafka.AuthenticateWithUsers},
 		{"--kafka-session", c.KafkaSession != 0},

@@ -185,7 +185,7 @@ func (n *Node) listen() error {
 	var plain, encrypted Address
 	if n.traits.ServesKafka {
 		plain, encrypted = n.config.kafkaListeners()
-	} else if n.config.Kafka.Asked {
+	} else if n.config.Kafka.Asked { // Without --brokers, only the data directory shows this.
 		n.slog.Warn("ignoring --kafka: this server has no Kafka listener, because its database belongs to a Kafka cluster", "address", n.config.Kafka.HostPort)
 	}
 	for _, d := range []struct {

@@ -132,6 +132,7 @@ func TestExternalSettings(t *testing.T) {
 	yes := true
 	brokers := []string{"127.0.0.1:1"}
 	for says, c := range map[string]node.Config{
+		"with --kafka:":                {Brokers: brokers, Kafka: node.Address{HostPort: "127.0.0.1:0", Asked: true}},
 		"--kafka-auth":                 {Brokers: brokers, KafkaAuth: "required"},
 		"--bootstrap-user":             {Brokers: brokers, BootstrapUser: "u", BootstrapPassword: "p"},
 		"--kafka-tls":                  {Brokers: brokers, KafkaTLS: node.Address{HostPort: "127.0.0.1:0"}},

@@ -52,6 +52,9 @@ func TestTokensKeysAndSchemasOfARelease(t *testing.T) {
 	}
 	nodetest.Exec(t, c, "ALTER PUBLICATION paused SET (enabled)")
 	nodetest.Eventually(t, c, `SELECT _value FROM "out" ORDER BY _offset`, rows)
+	nodetest.Exec(t, c, "ALTER PUBLICATION paused SET (topic = 'later')")
+	nodetest.Eventually(t, c, "SELECT state FROM miracledb_publications", "streaming")
+	nodetest.Expect(t, c, "SELECT count(*) FROM later", "0") // it has never copied the stream's history
 	s.Stop(t)
 	s = nodetest.StartOn(t, dir) // the old rows and the new one are in one segment now
 	c = s.Connect(t)
@@ -67,7 +70,7 @@ func TestTokensKeysAndSchemasOfARelease(t *testing.T) {
 
 	// Under id 1 the indexes 0, 1 go on naming Paid. Registered again, the same text counts as Java does.
 	const order = `{"schemaType":"PROTOBUF","schema":"syntax = \"proto3\"; message Order { map<string, string> tags = 1; message Paid { int32 amount = 1; } }"}`
-	post("/registry/subjects/money-value", order, `"id":1`)
+	post("/registry/subjects/money-value", order, "Schema not found")
 	post("/registry/subjects/money-value/versions", order, `"id":2`)
 	post("/v1/append", `{"records":[{"topic":"money","value_base64":"AAAAAAEEAAIIMw=="},{"topic":"money","value_base64":"AAAAAAIEAAAINA=="}]}`, "position")
 	nodetest.Expect(t, c, "SELECT amount FROM money ORDER BY 1", "50\n51\n52")
@@ -79,7 +82,7 @@ func TestPublicationOutlastsRetention(t *testing.T) {
 	now := clock.NewManual(fixture.NextHour())
 	_, c := fixture.StartAt(t, t.TempDir(), now)
 	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only, retention = '1 minute')", "INSERT INTO s VALUES (1)", "SET miracledb.read = latest", "TABLE s",
-		"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out', enabled = false)")
+		"CREATE PUBLICATION p FOR TABLE s WITH (topic = 'out', enabled = false, copy_data = false)")
 	now.Advance(10 * time.Minute) // Rows that arrive close together expire together.
 	nodetest.Exec(t, c, "INSERT INTO s VALUES (2)", "TABLE s")
 	now.Advance(time.Hour)
