@@ -167,14 +167,15 @@ func (s *Reader) holdsNewestRows() bool {
 	return tx != nil && (s.hasWrittenNewestRows || tx.LocksRows())
 }
 
-// acquireStale returns the newest version that has the views among relations, however old it is, provided that it is not before since. It
-// returns nil if a relation had another definition in that version.
+// acquireStale returns the newest version that has the views among relations, however old it is. It returns nil if that version is before
+// since, or a relation had another definition in it.
 func (s *Reader) acquireStale(ctx context.Context, since log.Position, relations []*catalog.Relation) (Version, error) {
-	h, err := s.awaitVersion(ctx, since, relations...)
+	h, err := s.awaitVersion(ctx, log.Position{}, relations...)
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(relations, func(rel *catalog.Relation) bool { return h.Value.Catalog.Version(rel.ID) != rel.Version }) {
+	redefined := func(rel *catalog.Relation) bool { return h.Value.Catalog.Version(rel.ID) != rel.Version }
+	if h.Value.At.Less(since) || slices.ContainsFunc(relations, redefined) {
 		return nil, h.Release()
 	}
 	return h, nil
