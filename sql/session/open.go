@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 
@@ -122,7 +123,13 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 	}
 	for _, defaults := range []map[string]string{role.Settings, role.DatabaseSettings[uint32(database)]} {
 		for name, value := range defaults {
-			if err := s.startSetting(name, value); err != nil {
+			err := s.startSetting(name, value)
+			// An earlier release may have stored a value that is not obeyed. The sandbox of a restore names no user, and must open regardless.
+			if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.FeatureNotSupported && user != "" {
+				if !slices.ContainsFunc(slices.Collect(maps.Keys(client)), func(given string) bool { return settings.Key(given) == settings.Key(name) }) {
+					return nil, e.WithHint("Role %s has set it. Run ALTER ROLE ... RESET %s, or connect with another value in PGOPTIONS.", role.Name, name)
+				}
+			} else if err != nil {
 				s.warn(codes.InvalidParameterValue, "%v: role %s has set it, its default is used", err, role.Name)
 			}
 		}
@@ -136,10 +143,7 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 		if err == nil {
 			err = s.startSetting(name, client[name])
 		}
-		// Drivers send client_encoding and DateStyle from their environment (Negotiated), so an unsupported value of these only causes a warning.
-		if errs.Is(err, errs.Invalid) && settings.Negotiated(name) {
-			s.warn(codes.InvalidParameterValue, "%v: its default is used", err)
-		} else if err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -11,12 +12,20 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// checks are for settings whose values need more than a type. Their errors become the DETAIL of one that names the setting.
+// checks are for settings whose values need more than a type. Their errors become the DETAIL of one that names the setting: 0A000 for
+// a value that would change results in PostgreSQL and cannot be obeyed here, and 22023 for any other.
 var checks = map[string]func(value string) (string, error){
 	"client_encoding":             encoding,
 	"DateStyle":                   dateStyle,
 	"TimeZone":                    timeZone,
-	"standard_conforming_strings": only("on", "Strings take backslashes only as E'...'."),
+	"standard_conforming_strings": obeysOnly("on", "Strings take backslashes only as E'...'."),
+	"array_nulls":                 obeysOnly("on", "NULL without quotes is always a null element of an array."),
+	"transform_null_equals":       obeysOnly("off", "Write IS NULL instead of = NULL."),
+	"timezone_abbreviations":      obeysOnly("Default", "Abbreviations of time zones always have their default meaning."),
+	"exit_on_error":               obeysOnly("off", "An error never ends the session."),
+	"lc_monetary":                 plainLocale(),
+	"lc_numeric":                  plainLocale("en_US"),
+	"lc_time":                     plainLocale("en_US"),
 	"default_table_access_method": accessMethod,
 	"default_with_oids":           only("off", "Tables have no OID column."),
 	"default_tablespace":          only("pg_default", "The only tablespace is pg_default."),
@@ -41,6 +50,28 @@ func only(value, reason string) func(string) (string, error) {
 	}
 }
 
+func notObeyed(reason string) error { return errs.SQL(codes.FeatureNotSupported, "%s", reason) }
+
+// obeysOnly returns a check that accepts one value, in any case.
+func obeysOnly(value, reason string) func(string) (string, error) {
+	return func(v string) (string, error) {
+		if strings.EqualFold(v, value) {
+			return value, nil
+		}
+		return "", notObeyed(reason)
+	}
+}
+
+// plainLocale returns a check that accepts the server's own locale, which is C, and the locales that give the same results.
+func plainLocale(alike ...string) func(string) (string, error) {
+	return func(v string) (string, error) {
+		if name, _, _ := strings.Cut(v, "."); slices.Contains(alike, name) || name == "" || name == "C" || name == "POSIX" {
+			return v, nil
+		}
+		return "", notObeyed("Numbers, amounts and the names of days and months always follow the locale C.")
+	}
+}
+
 func encoding(v string) (string, error) {
 	// Only the letters and digits of a name count.
 	words := strings.FieldsFunc(strings.ToUpper(v), func(c rune) bool { return (c < 'A' || c > 'Z') && (c < '0' || c > '9') })
@@ -48,7 +79,7 @@ func encoding(v string) (string, error) {
 	case "UTF8", "UNICODE", "SQLASCII":
 		return "UTF8", nil
 	}
-	return "", errs.SQL(codes.InvalidParameterValue, "Text is always UTF8.")
+	return "", notObeyed("Text is always UTF8: set PGCLIENTENCODING=UTF8, or the encoding of the driver.")
 }
 
 // dateStyle reads the two words of DateStyle. The output format must be ISO. The order of day, month and year applies to input.
@@ -64,7 +95,7 @@ func dateStyle(v string) (string, error) {
 		case word == "ymd":
 			order = "YMD"
 		case word == "sql", word == "german", strings.HasPrefix(word, "postgres"):
-			return "", errs.SQL(codes.InvalidParameterValue, "Dates are always written in ISO 8601 format.")
+			return "", notObeyed("Dates are always written in ISO 8601 format. With 'ISO, DMY' they are read with the day first.")
 		default:
 			return "", errs.SQL(codes.InvalidParameterValue, "Unrecognized key word: %q.", word)
 		}

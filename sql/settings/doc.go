@@ -7,7 +7,8 @@
 //	session.go    Session: one session's values through transactions, savepoints and RESET
 //
 // Most settings of PostgreSQL change nothing here, such as those of its planner. They are still validated, stored and shown, because
-// programs set them when they connect, and read them back. Those that PostgreSQL reads at its start only keep their defaults.
+// programs set them when they connect, and read them back. Those that PostgreSQL reads at its start only keep their defaults. A value
+// that would change results, and is not obeyed, is refused.
 //
 // The package does not know what a setting does: its users look it up.
 package settings

@@ -148,7 +148,7 @@ func (s *Session) SearchPath(user string) []string {
 	return path
 }
 
-// check says whether a setting can have a value now, and gives the value as it is kept. Errors: 42704, 55P02, 22023.
+// check says whether a setting can have a value now, and gives the value as it is kept. Errors: 42704, 55P02, 22023, 0A000.
 func check(low, name, value string, starting bool) (string, error) {
 	p := byName[low]
 	if p == nil {
@@ -332,16 +332,6 @@ func (s *Session) Reports() []Setting {
 		}
 	}
 	return out
-}
-
-// Negotiated reports whether a connection goes on with the default when the server does not support its value of a setting. Drivers send
-// these from their environment, and learn the outcome from ParameterStatus.
-func Negotiated(name string) bool {
-	switch Key(name) {
-	case "client_encoding", "datestyle":
-		return true
-	}
-	return false
 }
 
 // Keep returns a function that gives a setting its present value back, unless a SET without LOCAL has changed it meanwhile.

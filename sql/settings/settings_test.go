@@ -90,7 +90,6 @@ func TestParse(t *testing.T) {
 		{"server_version", "1", `55P02 parameter "server_version" cannot be changed`},
 		{"nosuch", "1", `42704 unrecognized configuration parameter "nosuch"`}, {"a b", "1", `42704 unrecognized configuration parameter "a b"`},
 		{"timezone", "foo", `22023 invalid value for parameter "TimeZone": "foo"`}, {"datestyle", "foo", `22023 invalid value for parameter "DateStyle": "foo"`},
-		{"client_encoding", "latin1", `22023 invalid value for parameter "client_encoding": "latin1"`},
 	} {
 		s := New()
 		err := s.Set(c.name, c.value, false)
@@ -102,6 +101,25 @@ func TestParse(t *testing.T) {
 		}
 		if got != c.want {
 			t.Errorf("SET %s = '%s' gives\n%s, want\n%s", c.name, c.value, got, c.want)
+		}
+	}
+}
+
+func TestValuesThatWouldChangeResultsAreRefused(t *testing.T) {
+	for _, c := range []struct{ name, refused, accepted string }{
+		{"client_encoding", "latin1", "unicode"}, {"DateStyle", "SQL, DMY", "ISO, DMY"}, {"DateStyle", "German", "ISO"},
+		{"lc_numeric", "de_DE.UTF-8", "en_US.UTF-8"}, {"lc_time", "fr_FR", "POSIX"}, {"lc_monetary", "en_US.UTF-8", "C.UTF-8"},
+		{"timezone_abbreviations", "India", "default"}, {"transform_null_equals", "true", "0"}, {"array_nulls", "off", "yes"},
+		{"standard_conforming_strings", "off", "on"}, {"exit_on_error", "on", "off"},
+	} {
+		s := New()
+		for _, err := range []error{s.Start(c.name, c.refused), s.Set(c.name, c.refused, false)} {
+			if e, ok := errors.AsType[*errs.Error](err); !ok || e.State != "0A000" {
+				t.Errorf("%s = %s: %v", c.name, c.refused, err)
+			}
+		}
+		if err := errors.Join(s.Start(c.name, Lookup(c.name).Default), s.Set(c.name, c.accepted, false)); err != nil {
+			t.Error(err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -12,7 +13,7 @@ import (
 )
 
 // Parse validates a new value of the setting, and returns it in its stored form: a number in the setting's unit, and a word in its
-// canonical spelling. Errors: 22023.
+// canonical spelling. Errors: 22023, 0A000.
 func (p *Parameter) Parse(text string) (string, error) {
 	value, err := text, error(nil)
 	switch p.Type {
@@ -31,7 +32,10 @@ func (p *Parameter) Parse(text string) (string, error) {
 		value, err = p.word(text)
 	}
 	if err == nil && p.check != nil {
-		if value, err = p.check(value); err != nil {
+		value, err = p.check(value)
+		if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.FeatureNotSupported {
+			return "", errs.SQL(e.State, "value %q of parameter %q is not supported", text, p.Name).WithDetail("%s", e.Message)
+		} else if err != nil {
 			return "", p.invalid(text).WithDetail("%s", err.Error())
 		}
 	}
