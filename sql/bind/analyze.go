@@ -34,6 +34,8 @@ type Options struct {
 	reader *auth.Subject
 	// sealed is set for the body of a sealed routine, which computes from its arguments alone. As is then a superuser, and not the caller.
 	sealed bool
+	// newBody is set for the body of a routine that the statement defines.
+	newBody bool
 	// Unfiltered refuses the statement where row security would hide rows from it (row_security = off).
 	Unfiltered bool
 	// Stored is set for a text from the catalog. An earlier release may have renamed a label without rewriting the text.

@@ -91,11 +91,24 @@ func (c *calling) resolved() (expr.Expr, error) {
 			return nil, err
 		}
 	}
-	call := &expr.Call{Func: c.f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic && c.f.Routine == nil, Pos: a.pos(fc.Location)}
+	f, err := a.refusingGoSyntax(c.f, c.args)
+	if err != nil {
+		return nil, err
+	}
+	call := &expr.Call{Func: f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic && c.f.Routine == nil, Pos: a.pos(fc.Location)}
 	if c.f.Ret == row.Record && len(c.f.SetColumns) > 1 {
 		call.Typ = recordOf(setColumns(call))
 	}
 	return call, nil
+}
+
+// refusingGoSyntax is expr.RefusingGoSyntax for new SQL. A stored text, or the body of a routine that exists, may be of an earlier release.
+func (a *analyzer) refusingGoSyntax(f *expr.Func, args []expr.Expr) (*expr.Func, error) {
+	inRoutine := a.o.Variables != nil || a.o.sealed
+	if a.stored() || inRoutine && !a.o.newBody {
+		return f, nil
+	}
+	return expr.RefusingGoSyntax(f, args)
 }
 
 // calling is the state of one function call while it is checked. locs are the locations of args, and resolve sets f and result.

@@ -39,7 +39,7 @@ func (a *analyzer) inline(call *expr.Call, fn *routine.Function, in *catalog.Sna
 	if sel := p.SQL[0].Statement.Tree.GetSelectStmt(); sel == nil || len(sel.FromClause) > 0 {
 		return nil
 	}
-	o.Variables, o.Calls, o.ParamTypes = fn.Variables(p, p.SQL[0]), calls, nil
+	o.Variables, o.Calls, o.ParamTypes, o.newBody = fn.Variables(p, p.SQL[0]), calls, nil, false
 	calls.inlining, calls.inlined = append(calls.inlining, r), calls.inlined+1
 	st, _, err := Analyze(p.SQL[0].Statement, o)
 	calls.inlining = calls.inlining[:len(calls.inlining)-1]

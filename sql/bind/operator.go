@@ -40,7 +40,11 @@ func (a *analyzer) operatorAt(op string, left, right expr.Expr, loc, leftLoc, ri
 	if right, err = a.coerce(right, castTo[1], expr.Implicit, rightLoc, ""); err != nil {
 		return nil, err
 	}
-	return &expr.Call{Func: f, Args: []expr.Expr{left, right}, Typ: result, Pos: a.pos(loc)}, nil
+	call := &expr.Call{Args: []expr.Expr{left, right}, Typ: result, Pos: a.pos(loc)}
+	if call.Func, err = a.refusingGoSyntax(f, call.Args); err != nil {
+		return nil, err
+	}
+	return call, nil
 }
 
 // equality finds "=" for two checked expressions and coerces them to its argument types.
@@ -241,6 +245,9 @@ func (a *analyzer) quantified(s *scope, x *pg.A_Expr, in place) (expr.Expr, erro
 		return nil, a.at(x.Location, errs.SQL(codes.UndefinedObject, "could not find array type for data type %s", expr.BaseName(castTo[1])))
 	}
 	if right, err = a.coerce(right, array, expr.Implicit, parse.Location(x.Rexpr), ""); err != nil {
+		return nil, err
+	}
+	if f, err = a.refusingGoSyntax(f, nil); err != nil {
 		return nil, err
 	}
 	return &expr.AnyAll{Op: f, Left: left, Array: right, All: x.Kind == pg.A_Expr_Kind_AEXPR_OP_ALL}, nil

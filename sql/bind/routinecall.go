@@ -377,7 +377,7 @@ func CheckBody(r *catalog.Routine, o Options) error {
 		if !takesVariables(q.Statement.Tree) || q.Statement.Tree.GetCreateTableAsStmt() != nil {
 			return nil // Later statements may use what this one defines, so they cannot be checked yet.
 		}
-		o.Variables = fn.Variables(p, q)
+		o.Variables, o.newBody = fn.Variables(p, q), true
 		st, _, err := Analyze(q.Statement, o)
 		// A missing privilege is no error here, because the routine's caller needs it, and not its author.
 		if err != nil && (st == nil || state(err) != codes.InsufficientPrivilege) {

@@ -37,7 +37,7 @@ var regexps struct {
 var goSyntax = regexp.MustCompile(`\(\?[imsU-]+[:)]|\(\?P<\w|\\[wdsWDS]-[^\]]|[{,](25[6-9]|2[6-9]\d|[3-9]\d\d|1000)[,}]`)
 
 // compileRegexp compiles a pattern, with a cache. The definitions of earlier releases (ctx.released) get the matcher of those releases. So
-// does a pattern that only those releases accept.
+// does a pattern that only those releases accept, which a stored text may have: RefusingGoSyntax keeps it out of new SQL.
 func compileRegexp(ctx *Ctx, pattern, flags string) (_ matcher, err error) {
 	regexps.RLock()
 	re := regexps.m[regexpKey{pattern, flags, ctx.released()}]
