@@ -32,7 +32,7 @@ type Ctx struct {
 	In func(p Subplan, values row.Row) (v row.Value, known bool, err error)
 	rules
 	// Places remembers the keys from which ctid values were computed. It may be nil.
-	Places *RowPlaces
+	Places *StatementPlaces
 	// Env answers what only a session knows: settings, names, privileges. Nil in views and in constraints.
 	Env Env
 	// Sealed is the routine.Host of the function that is running without a session, or nil.

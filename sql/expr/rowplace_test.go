@@ -20,3 +20,16 @@ func TestRowPlacesFitSignedNumbers(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyHashedRowPlacesHaveALimit(t *testing.T) {
+	const most = 100
+	ctx := &Ctx{MaxValue: most * placeBytes, Places: new(RowPlaces).ForStatement()}
+	for n := range int64(2 * most) {
+		if _, err := rowPlace(ctx, []row.Value{row.NewInt(n)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := rowPlace(ctx, []row.Value{row.NewInt(-1)}); err == nil {
+		t.Error("a hashed ctid was computed that could not be compared with the earlier ones")
+	}
+}

@@ -22,7 +22,7 @@ func (s *Frame) Direct() bool {
 func (s *Frame) Evaluate(ctx context.Context, ectx *expr.Ctx, fn func() error) error {
 	check, places := ectx.Check, ectx.Places
 	defer func() { ectx.Check, ectx.Places = check, places }()
-	ectx.Check, ectx.Places = ctx.Err, &s.places
+	ectx.Check, ectx.Places = ctx.Err, s.places.ForStatement()
 	return fn()
 }
 

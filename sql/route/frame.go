@@ -222,7 +222,7 @@ func (s *Frame) start(ctx context.Context, r *Route, program *exec.Prepared, arg
 		return s.statement.Modify(ctx, inner, st, args)
 	}
 	ectx := s.statement.Expression(args, src.version)
-	ectx.Places = &s.places
+	ectx.Places = s.places.ForStatement()
 	o := exec.Options{Modify: modify, Given: s.cteRows, Memory: s.o.QueryMemory, Pool: s.o.Memory, Spill: s.Spill(), Finite: s.Finite}
 	var from exec.Source = src
 	if rows.profile != nil {
