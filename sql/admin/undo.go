@@ -153,7 +153,7 @@ func (p *Procedures) undoTransaction(position string) (row.Value, error) {
 	})
 }
 
-// writtenAt returns the tables whose rows a transaction changed, and warns of what else it wrote.
+// writtenAt returns the tables whose rows a transaction changed. It fails if the transaction wrote anything else.
 func (p *Procedures) writtenAt(ctx context.Context, v *version.Version, at log.Position, changes differences) ([]*catalog.Relation, error) {
 	tables, others, previous, err := p.reader.Transaction(ctx, v, at)
 	if err != nil {
@@ -182,7 +182,8 @@ func (p *Procedures) writtenAt(ctx context.Context, v *version.Version, at log.P
 		}
 	}
 	if len(others) > 0 {
-		p.s.Warn(codes.Warning, "the transaction also wrote %s, which are not undone", strings.Join(others, " and "))
+		return nil, errs.SQL(codes.FeatureNotSupported, "the transaction at position %v also wrote %s, which cannot be undone", at, strings.Join(others, " and ")).
+			WithHint("To bring only its tables back, use undo_tables(ARRAY[...], '%v'), which also undoes their later changes.", previous)
 	}
 	return tables, nil
 }

@@ -2,6 +2,7 @@ package route
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -39,7 +40,8 @@ func (s *Reader) Undoable(ctx context.Context, v *version.Version, rel *catalog.
 }
 
 // Transaction looks up the append at a Position, so that its changes can be undone. It returns the tables that the append wrote,
-// descriptions of anything else that it wrote (others), and the Position just before it.
+// descriptions of anything else that it wrote (others), and the Position just before it. The values of sequences are not among
+// them, because no transaction takes those back.
 func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Position) (tables []*catalog.Relation, others []string, previous log.Position, _ error) {
 	entries, err := s.o.Log.ReadFrom(ctx, positionBefore(at), 1)
 	noAppendThere := err == nil && (len(entries) == 0 || entries[0].Position != at)
@@ -59,9 +61,7 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		rel, ok := v.Catalog.ByTopic(topic)
 		_, exists := s.o.Log.TopicByID(topic)
 		switch {
-		case seen[topic]:
-		case topic == log.CatalogTopicID:
-			others = append(others, "definitions or sequences")
+		case seen[topic], topic == log.CatalogTopicID:
 		case ok && rel.Kind == catalog.Table:
 			tables = append(tables, rel)
 		case ok:
@@ -71,8 +71,17 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		return exists || topic == log.CatalogTopicID
 	}
 	allTopicsExist := true
+	var definitions []*catalog.Record
 	for _, b := range e.Batches {
 		allTopicsExist = note(b.Partition.Topic) && allTopicsExist
+		if b.Partition.Topic == log.CatalogTopicID {
+			if definitions, err = catalog.DecodeBatches(definitions, b.Batch); err != nil {
+				return nil, nil, at, err
+			}
+		}
+	}
+	if slices.ContainsFunc(definitions, func(r *catalog.Record) bool { return r.Count == nil }) {
+		others = append(others, "definitions")
 	}
 	// e.Commits lists the Kafka transactions that the append commits, whose records take effect with it.
 	for _, c := range e.Commits {

@@ -61,6 +61,19 @@ func TestUndoWalksBack(t *testing.T) {
 	}
 }
 
+func TestAnUndoIsWholeOrRefused(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id serial PRIMARY KEY)", "CREATE TABLE e (n int) WITH (append_only)")
+	for _, other := range []string{"INSERT INTO e VALUES (1)", "CREATE VIEW v AS SELECT 1"} {
+		nodetest.Exec(t, c, "INSERT INTO t DEFAULT VALUES; "+other)
+		nodetest.Refused(t, c, "SELECT undo_transaction('"+lastTransaction(t, c, "t")+"')", "0A000")
+	}
+	nodetest.Exec(t, c, "INSERT INTO t SELECT FROM generate_series(1, 5000)")
+	nodetest.Exec(t, c, "SELECT undo_transaction('"+lastTransaction(t, c, "t")+"')")
+	nodetest.Expect(t, c, "TABLE t", "1\n2")
+}
+
 func TestUndoRefusals(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
