@@ -72,9 +72,7 @@ func (r *relation) addColumn(line string) {
 	name, typ, _ := strings.Cut(line, " ")
 	typ, notNull := strings.CutSuffix(typ, " not null")
 	t, ok := row.TypeByName(typ)
-	// Earlier releases had these columns as text. The types of pg_statistic are not supported, and become text too.
-	wasText := name == "client_addr" || t.OID == row.LSN && strings.Contains(r.Name, "subscription")
-	if !ok || wasText {
+	if !ok { // The types of pg_statistic are not supported.
 		t = row.T(row.Text)
 	}
 	r.column[name] = len(r.Columns)

@@ -46,7 +46,7 @@ func pgStatReplication(c *scan) {
 func (s Standby) addProgress(f fields) {
 	host, port, _ := net.SplitHostPort(s.Addresses.Cluster)
 	if _, err := netip.ParseAddr(host); err == nil {
-		f["client_addr"] = text(host)
+		f["client_addr"] = address(host)
 	} else {
 		f["client_hostname"] = text(host)
 	}

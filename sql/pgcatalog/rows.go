@@ -2,6 +2,7 @@ package pgcatalog
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -102,6 +103,21 @@ func some(s string) row.Value {
 		return row.Null
 	}
 	return row.NewText(s)
+}
+
+// parsed is the value of a type that has a text, or NULL if the text is empty or invalid.
+func parsed(t row.OID, s string) row.Value {
+	v, err := row.ParseText(row.T(t), s)
+	if err != nil {
+		return row.Null
+	}
+	return v
+}
+
+// address is the inet of a host, without the zone of an IPv6 address.
+func address(host string) row.Value {
+	host, _, _ = strings.Cut(host, "%")
+	return parsed(row.Inet, host)
 }
 
 func boolean(b bool) row.Value { return row.NewBool(b) }

@@ -149,7 +149,7 @@ func pgStatActivity(c *scan) {
 			continue
 		}
 		if host, port, err := net.SplitHostPort(a.Remote); err == nil {
-			f["client_addr"] = text(host)
+			f["client_addr"] = address(host)
 			if n, err := strconv.ParseInt(port, 10, 32); err == nil {
 				f["client_port"] = num(n)
 			}

@@ -68,7 +68,7 @@ func (c *scan) subscriptionStatus(id delta.RelationID) SubscriptionStatus {
 
 func pgSubscription(c *scan) {
 	for _, s := range c.snapshot.Subscriptions() {
-		f := fields{"oid": num(s.ID), "subdbid": num(s.Database), "subskiplsn": text("0/0"), "subname": text(s.Name),
+		f := fields{"oid": num(s.ID), "subdbid": num(s.Database), "subskiplsn": row.NewLSN(0), "subname": text(s.Name),
 			"subowner": num(c.snapshot.SubscriptionOwner(s)), "subenabled": boolean(s.Enabled), "substream": boolean(s.Streaming),
 			"subtwophasestate": char('d'), "subdisableonerr": boolean(s.DisableOnError), "subslotname": some(s.Slot),
 			"subsynccommit": text("on"), "subpublications": texts(s.Publications)}
@@ -96,7 +96,7 @@ func pgStatSubscription(c *scan) {
 		if st := c.subscriptionStatus(s.ID); st.State == "streaming" {
 			// Monitors take a NULL pid for a worker that is down. A worker is no session, so its number is one that no session has.
 			f["pid"] = num(-int64(s.ID))
-			f["received_lsn"], f["latest_end_lsn"] = some(st.Received), some(st.Durable)
+			f["received_lsn"], f["latest_end_lsn"] = parsed(row.LSN, st.Received), parsed(row.LSN, st.Durable)
 			f["last_msg_send_time"], f["last_msg_receipt_time"], f["latest_end_time"] = instant(st.Sent), instant(st.Receipt), instant(st.Reported)
 		}
 		c.add(f)

@@ -19,11 +19,11 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	case "nextval", expr.NextIdentityName, "currval", "setval", "pg_sequence_last_value":
 	case "lastval":
 		last, called := s.sequenceValues.values[s.sequenceValues.last]
-		_, found := s.snapshot().ByID(s.sequenceValues.last)
+		rel, found := s.snapshot().ByID(s.sequenceValues.last)
 		if !called || !found {
 			return row.Null, true, errs.SQL(codes.ObjectNotInPrerequisiteState, "lastval is not yet defined in this session")
 		}
-		return row.NewInt(last), true, nil
+		return row.NewInt(last), true, s.checkSequencePrivilege(rel, "currval")
 	default:
 		return row.Null, false, nil
 	}
