@@ -145,7 +145,7 @@ func checkRange(t *testing.T, s *source, store Store, status ArchiveStatus, valu
 		}
 		first := e.Batches[0]
 		topic, _ := s.TopicByID(first.Partition.Topic)
-		for _, target := range []Target{{Time: e.Time}, {Offsets: []TargetOffset{{topic.Name, first.Partition.Index, first.BaseOffset}}}} {
+		for _, target := range []Target{{Time: e.Time}, {Offsets: []TargetOffset{{topic.Name, first.Partition.Index, first.BaseOffset + int64(first.Records) - 1}}}} {
 			if i < 3 || i%3 != 0 { // the topics were created at one time
 				continue
 			}

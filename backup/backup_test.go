@@ -293,8 +293,8 @@ func TestRestoreToOffset(t *testing.T) {
 		}
 		var want log.Position
 	search:
-		for _, e := range all {
-			named := false
+		for i, e := range all {
+			named, divided := false, false
 			for _, pb := range e.Batches {
 				var most int64 = -1
 				switch pb.Partition {
@@ -307,7 +307,12 @@ func TestRestoreToOffset(t *testing.T) {
 					if named = true; pb.BaseOffset > most {
 						break search
 					}
+					divided = divided || pb.BaseOffset+int64(pb.Records)-1 > most
 				}
+			}
+			if divided {
+				want = all[i-1].Position
+				break
 			}
 			if named {
 				want = e.Position
@@ -337,6 +342,8 @@ func TestRestoreToAnOffsetInsideAnAppend(t *testing.T) {
 	s := startSource(t)
 	topic := logtest.CreateTopic(t, s.Broker, "pay", 1, nil)
 	s.append(topic, 0, "first")
+	s.append(logtest.CreateTopic(t, s.Broker, "other", 1, nil), 0, "between")
+	before := s.End()
 	// The append is larger than an entry of the journal, so the log keeps it as several batches.
 	var batches []byte
 	for range 8 {
@@ -349,11 +356,15 @@ func TestRestoreToAnOffsetInsideAnAppend(t *testing.T) {
 	s.append(topic, 0, "last")
 	store, _ := repository(t)
 	s.backup(store)
-	const warning = "pay/0 is restored through offset 8, because offsets 1 to 8 were written together"
-	for offset, want := range map[int64]string{1: warning, 7: warning, 8: ""} {
-		r, _ := restore(t, store, Target{Offsets: []TargetOffset{{"pay", 0, offset}}})
-		if r.Position.Position != large.Position || strings.Join(r.Warnings, "\n") != want {
-			t.Errorf("offset %d: %v with the warnings %q; want %v and %q", offset, r.Position, r.Warnings, large.Position, want)
+	const warning = "pay/0 ends before offset 1, because offsets 1 to 8 were written together"
+	for _, want := range []struct {
+		offset  int64
+		at      log.Position
+		warning string
+	}{{1, before, warning}, {7, before, warning}, {8, large.Position, ""}} {
+		r, _ := restore(t, store, Target{Offsets: []TargetOffset{{"pay", 0, want.offset}}})
+		if r.Position.Position != want.at || strings.Join(r.Warnings, "\n") != want.warning {
+			t.Errorf("%v with the warnings %q; want %+v", r.Position, r.Warnings, want)
 		}
 	}
 }

@@ -165,7 +165,7 @@ func TestOneBadObject(t *testing.T) {
 			i, j, last := max(first, 3)+rng.IntN(len(h.all)-max(first, 3)), max(first, 3)+rng.IntN(len(h.all)-max(first, 3)), len(h.all)-1
 			batch := h.all[j].Batches[0]
 			topic, _ := h.TopicByID(batch.Partition.Topic)
-			targets := []Target{{Time: h.all[i].Time}, {Offsets: []TargetOffset{{topic.Name, batch.Partition.Index, batch.BaseOffset}}}, {Latest: true}}
+			targets := []Target{{Time: h.all[i].Time}, {Offsets: []TargetOffset{{topic.Name, batch.Partition.Index, batch.BaseOffset + int64(batch.Records) - 1}}}, {Latest: true}}
 			var routes [][][]string
 			for k, at := range []int{i, j, last} {
 				routes = append(routes, h.routes(t, h.all[at].Position.Sequence, targets[k].Latest))

@@ -82,7 +82,7 @@ type Summary struct {
 	Common time.Time `json:"common,omitzero"`
 	// Previous is the backup whose blocks this one took over; empty: a full one.
 	Previous string `json:"previous,omitempty"`
-	// Timeline names the restore that the log came from last; empty: none. Paused says that the server was a paused copy.
+	// Timeline names the restore that the log came from last; empty: none. Paused says that the server was a paused rehearsal or branch.
 	Timeline string `json:"timeline,omitempty"`
 	Paused   bool   `json:"paused,omitempty"`
 	// State is Live, Superseded or Retired; empty: the repository has no record of the timeline. It is not stored in a manifest.

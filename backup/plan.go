@@ -26,8 +26,8 @@ type plan struct {
 	at     log.Position
 	time   time.Time
 	moment log.Stamp
-	// lastWritten has, for each partition of a target by offsets, what the last restored append has written to it.
-	lastWritten map[log.Partition]offsetRange
+	// leftOut describes the records at or before a target by offsets that are not restored, because their append goes beyond it.
+	leftOut []string
 
 	// base is the backup whose snapshot is installed, files are its files; nil: the log is replayed from its beginning.
 	base       *Manifest
@@ -371,14 +371,14 @@ func (q *planner) locateOffsets(ctx context.Context, p *plan) error {
 	}
 	key := fmt.Sprint(p.manifest.timeline(), p.blocks[0].SHA256, limits)
 	if found := q.offsets[key]; found != nil && !p.manifest.To.Less(found.at) {
-		p.at, p.time, p.lastWritten = found.at, found.time, found.lastWritten
+		p.at, p.time, p.leftOut = found.at, found.time, found.leftOut
 	} else {
 		if err := p.findOffsets(ctx, q.Store, limits, q.damage, q.Progress); err != nil {
 			return err
 		}
 		q.offsets[key] = p
 	}
-	p.warnOfLaterOffsets(limits)
+	p.warnings = append(p.warnings, p.leftOut...)
 	return nil
 }
 

@@ -38,8 +38,9 @@ type RestoreOptions struct {
 	WithoutHistory bool
 	// WithoutErasures are the times, to the microsecond, of erasures after the target that the copy does not repeat.
 	WithoutErasures []time.Time
-	// Paused asks for a copy that reaches out to no other system. It is for Finish.
-	Paused bool
+	// A copy reaches out to no other system, unless TakeOver says that it replaces the original. Rehearsal says that it does not, so that
+	// no restore prefers its backups. Both are for Finish.
+	TakeOver, Rehearsal bool
 	// Check, when set, may refuse the restored log before it gets its place.
 	Check func(l log.Log, r *Result) error
 	// Finish, when set, writes what else belongs into a data directory; it is given the folder to write into.

@@ -20,7 +20,7 @@ func (v *verifying) sandbox(ctx context.Context, o *VerifyOptions, m *Manifest) 
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	data := filepath.Join(dir, "data")
-	r, err := o.Restore(ctx, RestoreOptions{Store: v.store, Backup: m.ID, Data: data, Target: Target{Latest: true}, Paused: true, Progress: v.progress})
+	r, err := o.Restore(ctx, RestoreOptions{Store: v.store, Backup: m.ID, Data: data, Target: Target{Latest: true}, Rehearsal: true, Progress: v.progress})
 	if errs.Is(err, errs.Corrupt) || errs.Is(err, errs.Invalid) || errs.Is(err, errs.NotFound) {
 		v.fault(errs.New(errs.Corrupt, "the newest backup cannot be restored: %w", err))
 		return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sort"
 	"strconv"
@@ -24,7 +23,7 @@ type Target struct {
 	// Point is the newest restore point with this name.
 	Point string
 	// Offsets is the last append that writes to one of the partitions, before the first that would take any of them over
-	// its offset. An append is atomic: it counts by its first offset in the partition.
+	// its offset. An append is atomic, so if an offset lies before the end of its append, the target is the append before that one.
 	Offsets []TargetOffset
 }
 
@@ -199,13 +198,13 @@ func (p *plan) appendAt(ctx context.Context, s Store, sequence uint64) (e log.En
 
 func instant(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// findOffsets finds the last append to some partitions before one of them begins beyond its offset. The search begins again after a block that is
+// findOffsets finds the last append to some partitions before one of them passes its offset. The search begins again after a block that is
 // known to be damaged, and succeeds if what follows shows that the target lies there.
 func (p *plan) findOffsets(ctx context.Context, s Store, limits map[log.Partition]int64, known damageSet, progress func(done, total int64)) error {
 	blocks, partial := p.blocks, p.manifest.trimmed()
 	var skipped error
 	for {
-		p.at, p.time, p.lastWritten = log.Position{}, time.Time{}, map[log.Partition]offsetRange{}
+		p.at, p.time, p.leftOut = log.Position{}, time.Time{}, nil
 		err := p.searchOffsets(ctx, s, blocks, partial, limits, progress)
 		block, ok := errors.AsType[blockError](err)
 		if !ok || !errs.Is(err, errs.Corrupt) {
@@ -229,6 +228,7 @@ func (p *plan) searchOffsets(ctx context.Context, s Store, blocks []Block, parti
 	// Without the log's beginning, a partition may have passed its offset before the first block. begins has where each stood then.
 	begins, reached := map[log.Partition]int64{}, map[log.Partition]bool{}
 	done, passed := int64(0), false
+	var previous log.Entry
 	for e, err := range entries(ctx, s, blocks, func(b *Block) { done += b.Raw; progress(done, m.Raw) }) {
 		if err != nil {
 			return err
@@ -245,11 +245,17 @@ func (p *plan) searchOffsets(ctx context.Context, s Store, blocks []Block, parti
 		}
 		if len(written) > 0 && !passed {
 			p.at, p.time = e.Position, e.Time
-			maps.Copy(p.lastWritten, written)
+			if p.leftOut = m.describeDivided(written, limits); p.leftOut != nil {
+				p.at, p.time, passed = previous.Position, previous.Time, true
+			}
 		}
+		previous = e
 		if passed && (!partial || len(begins) == len(limits)) || len(reached) == len(limits) {
 			break
 		}
+	}
+	if p.leftOut != nil && p.at.IsZero() {
+		return errs.New(errs.NotFound, "the history in the repository has no append before the target: %s", p.leftOut[0])
 	}
 	for partition, most := range limits {
 		t := m.topicOf(partition)
@@ -284,17 +290,16 @@ func findWritten(e *log.Entry, limits map[log.Partition]int64) map[log.Partition
 	return written
 }
 
-// warnOfLaterOffsets warns of each partition that is restored beyond its limit, because an append cannot be divided.
-func (p *plan) warnOfLaterOffsets(limits map[log.Partition]int64) {
-	var warnings []string
-	for partition, offsets := range p.lastWritten {
+// describeDivided describes the partitions in which a limit would divide an append, or returns nil.
+func (m *Manifest) describeDivided(written map[log.Partition]offsetRange, limits map[log.Partition]int64) (texts []string) {
+	for partition, offsets := range written {
 		if offsets.last > limits[partition] {
-			warnings = append(warnings, fmt.Sprintf("%s/%d is restored through offset %d, because offsets %d to %[3]d were written together",
-				p.manifest.topicOf(partition).Name, partition.Index, offsets.last, offsets.first))
+			texts = append(texts, fmt.Sprintf("%s/%d ends before offset %d, because offsets %[3]d to %d were written together",
+				m.topicOf(partition).Name, partition.Index, offsets.first, offsets.last))
 		}
 	}
-	slices.Sort(warnings)
-	p.warnings = append(p.warnings, warnings...)
+	slices.Sort(texts)
+	return texts
 }
 
 // topicOf returns the topic of a partition that limits has returned.

@@ -148,7 +148,7 @@ func TestTheSupersededTimelineIsNamed(t *testing.T) {
 	}
 
 	must(t, second.step())
-	r, _ = restore(t, store, Target{Offsets: []TargetOffset{{topic.Name, last.Partition.Index, last.BaseOffset}}})
+	r, _ = restore(t, store, Target{Offsets: []TargetOffset{{topic.Name, last.Partition.Index, last.BaseOffset + int64(last.Records) - 1}}})
 	if !strings.Contains(strings.Join(r.Warnings, " "), "is on timeline original") {
 		t.Fatalf("%+v", r)
 	}

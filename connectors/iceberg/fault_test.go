@@ -151,7 +151,7 @@ func TestRestoredCopy(t *testing.T) {
 	if _, err := original.Backup(t.Context(), backup.CreateOptions{Store: repo}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: data, Target: backup.Target{Latest: true}}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: repo, Data: data, Target: backup.Target{Latest: true}}); err != nil {
 		t.Fatal(err)
 	}
 	_, copied := l.start(t, data)

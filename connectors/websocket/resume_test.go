@@ -164,7 +164,7 @@ func TestResumeAfterRestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: store, Data: data, Target: backup.Target{Latest: true}}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: store, Data: data, Target: backup.Target{Latest: true}}); err != nil {
 		t.Fatal(err)
 	}
 	s = nodetest.StartOn(t, data)

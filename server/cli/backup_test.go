@@ -52,7 +52,7 @@ func TestBackupAndRestore(t *testing.T) {
 		t.Fatal(out)
 	}
 	restored := filepath.Join(t.TempDir(), "restored")
-	args := []string{"restore", "--repo", repo, "--data", restored, "--to-timestamp", good}
+	args := []string{"restore", "--repo", repo, "--data", restored, "--to-timestamp", good, "--take-over"}
 	dry := decode[backup.Result](t, must(t, append(args, "--dry-run", "--json")...))
 	if _, err := os.Stat(restored); !dry.DryRun || err == nil {
 		t.Fatalf("%+v, %v", dry, err)
@@ -111,6 +111,7 @@ func TestBackupFaults(t *testing.T) {
 		{"restore --repo r", 2, "needs --data"},
 		{"restore --repo r --data d", 2, "hint: Give one of"},
 		{"restore --repo r --data d --to-latest --to-offset a/0=1", 2, "one target, got 2"},
+		{"restore --repo r --data d --to-latest --take-over --paused", 2, "cannot be combined"},
 		{"restore --repo r --data d --to-offset a", 2, "hint: Write topic/partition=offset"},
 		{"restore --data d --to-latest", 2, "needs --repo"},
 		{"restore --repo " + dir + " --data " + dir + "/new --to-latest", 1, "there are no backups"},

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -11,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/datadir"
 )
 
 func newRestore() *cobra.Command {
@@ -22,10 +24,11 @@ func newRestore() *cobra.Command {
 		Use:   "restore",
 		Short: "Build a data directory from a backup, as of any offset, time or restore point",
 		Long: `restore builds a new data directory for serve. --to-latest restores the newest position in the repository, --to-timestamp
-the last append at or before a time, and --to-offset the append that has an offset, whole.
+the last append at or before a time, and --to-offset the last append that does not go beyond an offset.
+The copy starts paused: it runs no subscriptions, publications, webhooks or archive, unless --take-over is given.
 Committed offsets of consumer groups beyond the restored end are set to that end. The server starts from the newest
 snapshot at or before the target, and replays the rest. A target for which the repository lacks records is refused.`,
-		Example: `  miracledb restore --repo file:///var/backups/miracledb --data ./restored --to-latest
+		Example: `  miracledb restore --repo file:///var/backups/miracledb --data ./restored --to-latest --take-over
   miracledb restore --repo /mnt/backups --data ./restored --to-timestamp 2026-11-22T10:00:00Z --dry-run
   miracledb restore --repo /mnt/backups --data ./restored --to-offset orders/0=1234,orders/1=980
   miracledb restore --repo /mnt/backups --to-latest --table orders --into orders_old`,
@@ -33,6 +36,9 @@ snapshot at or before the target, and replays the rest. A target for which the r
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			if (table == "") != (into == "") || table != "" && o.DryRun {
 				return usage{errors.New("--table and --into go together, and not with --dry-run")}
+			}
+			if o.TakeOver && (o.Rehearsal || table != "") {
+				return usage{errors.New("--take-over cannot be combined with --paused or --table")}
 			}
 			if o.Data == "" && table == "" {
 				return usage{fmt.Errorf("restore needs --data\nhint: name a directory that does not exist yet")}
@@ -60,7 +66,7 @@ snapshot at or before the target, and replays the rest. A target for which the r
 			if err != nil {
 				return err
 			}
-			return tellRestored(cmd, o.Data, r)
+			return tellRestored(cmd, &o, r)
 		},
 	}
 	cmd.Flags().StringVar(&o.Data, "data", "", "the new data directory; with --table, the folder for a temporary one")
@@ -76,7 +82,8 @@ snapshot at or before the target, and replays the rest. A target for which the r
 	cmd.Flags().StringVar(&timestamp, "to-timestamp", "", "restore to a time in RFC 3339, such as 2026-11-22T10:00:00Z")
 	cmd.Flags().StringVar(&point, "to-point", "", "restore to the restore point that create_restore_point gave this name")
 	cmd.Flags().StringVar(&o.Backup, "backup", "", "restore from this backup (default: the newest that reaches the target)")
-	cmd.Flags().BoolVar(&o.Paused, "paused", false, "for a rehearsal: the copy runs no subscriptions, publications or webhooks")
+	cmd.Flags().BoolVar(&o.TakeOver, "take-over", false, "the copy replaces the original: it runs the subscriptions, publications, webhooks and archive from its first start")
+	cmd.Flags().BoolVar(&o.Rehearsal, "paused", false, "for a rehearsal: while the copy is paused, later restores ignore its backups")
 	cmd.Flags().BoolVar(&o.WithoutHistory, "without-history", false,
 		"restore faster by omitting the earlier records of tables' topics and the history for miracledb.as_of; the rows are the same")
 	cmd.Flags().StringArrayVar(&erasures, "without-erasure", nil, "do not repeat the mistaken erasure of this time, which erasure_status() shows; may be repeated")
@@ -99,8 +106,8 @@ func wrongUsage(err error) error {
 // optionsNotCopied follows the command that starts a restored directory or a branch.
 const optionsNotCopied = "the copy does not have the original's options: add those it needs, such as --secure and --tls-cert"
 
-func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
-	w := cmd.OutOrStdout()
+func tellRestored(cmd *cobra.Command, o *backup.RestoreOptions, r *backup.Result) error {
+	w, data := cmd.OutOrStdout(), o.Data
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+warning)
 	}
@@ -128,6 +135,10 @@ func tellRestored(cmd *cobra.Command, data string, r *backup.Result) error {
 			"to take writes, replace --follow and --join with --brokers BROKERS --brokers-name NEW --brokers-resume\n", r.Shard, r.Time.Format(time.RFC3339Nano), data)
 	} else if !r.DryRun {
 		fmt.Fprintf(w, "start it with: miracledb serve --data %s\n%s\n", data, optionsNotCopied)
+	}
+	if !o.TakeOver && !r.DryRun {
+		fmt.Fprintf(w, "the copy is paused: it runs no subscriptions, publications, webhooks or archive\n"+
+			"if it replaces the original, remove %s before you start it\n", filepath.Join(data, datadir.PausedSignal))
 	}
 	return nil
 }

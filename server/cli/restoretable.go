@@ -50,7 +50,7 @@ func restoreTable(cmd *cobra.Command, o backup.RestoreOptions, table, into strin
 	defer func() { _ = os.RemoveAll(folder) }()
 	p := newProgress(cmd.ErrOrStderr(), "restoring")
 	defer p.end()
-	o.Data, o.Paused, o.Progress = filepath.Join(folder, "data"), true, func(done, total int64) { p.set("restoring", done, total) }
+	o.Data, o.Rehearsal, o.Progress = filepath.Join(folder, "data"), true, func(done, total int64) { p.set("restoring", done, total) }
 	r, err := node.Restore(cmd.Context(), o)
 	if err != nil {
 		return err

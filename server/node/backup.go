@@ -35,7 +35,7 @@ func (n *Node) Backup(ctx context.Context, o backup.CreateOptions) (*backup.Mani
 
 // backupOptions returns o with the fields that describe the running node.
 func (n *Node) backupOptions(o backup.CreateOptions) backup.CreateOptions {
-	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.parts.DatabaseID(), n.toolVersion(), n.dir.Paused, n.computeDigests
+	o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = n.Log, n.parts.DatabaseID(), n.toolVersion(), n.dir.IsRehearsal(), n.computeDigests
 	o.Shard, o.Join = n.config.Shard, n.parts.JoinBackupSet
 	if o.Clock == nil {
 		o.Clock = n.config.Log.Clock
@@ -70,7 +70,7 @@ func buildVersion() string {
 // Unavailable (a server uses it), and those of backup.Create.
 func BackupStopped(ctx context.Context, data string, o backup.CreateOptions) (m *backup.Manifest, err error) {
 	err = withStopped(ctx, data, func(l *broker.Broker, d *datadir.Dir) error {
-		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.Meta.ClusterID, buildVersion(), d.Paused, storedDigests(d, l)
+		o.Log, o.ClusterID, o.Tool, o.Paused, o.Digest = l, d.Meta.ClusterID, buildVersion(), d.IsRehearsal(), storedDigests(d, l)
 		o.Shard = d.Meta.Shard
 		o.Snapshot = func(ctx context.Context) (*backup.Image, error) {
 			s, err := d.Snapshot(ctx, l, o.Clock, d.LinkStores)

@@ -28,7 +28,7 @@ func (n *Node) Branch(ctx context.Context, data string, target *backup.Target) (
 	if err := n.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	o := backup.RestoreOptions{FS: n.dir.FS, Data: data, Paused: true, Target: backup.Target{Latest: true}}
+	o := backup.RestoreOptions{FS: n.dir.FS, Data: data, Rehearsal: true, Target: backup.Target{Latest: true}}
 	if target == nil {
 		r, err = backup.Branch(ctx, n.asBranch(datadir.ForServer(ctx, o)), n.Log, n.backupOptions(backup.CreateOptions{}).Snapshot)
 	} else {

@@ -215,7 +215,7 @@ func (r *run) restore(o Operation) error {
 	}
 	tool := s.Start()
 	_, err := node.Restore(context.Background(), backup.RestoreOptions{Store: backup.NewDirectory(tool.FS(), repository), Target: target,
-		FS: tool.FS(), Data: dataDir, Paused: o.has("paused")})
+		FS: tool.FS(), Data: dataDir, TakeOver: !o.has("paused")})
 	if err != nil {
 		return violation("a restore starts", "restoring %v: %v", target, err)
 	}

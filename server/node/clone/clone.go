@@ -64,7 +64,7 @@ func (p Copier) SendFiles(ctx context.Context, s *datadir.Snapshot, c datadir.Cl
 		stall.Reset(Stall)
 		return cmp.Or(write(message), ctx.Err())
 	}
-	c.ClusterID, c.Paused = p.Dir.Meta.ClusterID, p.Dir.Paused
+	c.ClusterID, c.Paused, c.PauseText = p.Dir.Meta.ClusterID, p.Dir.Paused, p.Dir.PauseText
 	for _, f := range s.Files {
 		if f.Path == filepath.Join(s.Dir, datadir.MetaName) { // the receiver has its own
 			continue

@@ -27,6 +27,7 @@ var CloneFolders = append([]string{backup.LogFolder, FeaturesFolder}, StoreFolde
 type Clone struct {
 	ClusterID string       `json:"cluster_id"`
 	Paused    bool         `json:"paused,omitempty"`
+	PauseText string       `json:"pause_text,omitempty"`
 	Log       broker.Clone `json:"log"`
 	// At, Shard, Origin and Gaps are those of a sharded cluster's member, whose clone has no log.
 	At     log.Position            `json:"at,omitzero"`
@@ -53,7 +54,7 @@ func (d *Dir) CompleteClone(c *Clone) error {
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(Clone{ClusterID: c.ClusterID, Paused: c.Paused, Gaps: c.Gaps, Split: c.Split})
+	b, err := json.Marshal(Clone{ClusterID: c.ClusterID, Paused: c.Paused, PauseText: c.PauseText, Gaps: c.Gaps, Split: c.Split})
 	if err != nil {
 		return err
 	}
@@ -88,10 +89,9 @@ func (d *Dir) InstallClone() error {
 		}
 	}
 	if c.Paused {
-		if err := vfs.Replace(d.FS, d.Join(PausedSignal), nil); err != nil {
+		if err := d.pause(c.PauseText); err != nil {
 			return err
 		}
-		d.Paused = true
 	}
 	d.Meta.ClusterID, d.Meta.Gaps, d.Meta.Split = c.ClusterID, c.Gaps, c.Split
 	// These fields describe the stores that were replaced.

@@ -96,8 +96,9 @@ type Dir struct {
 	lock io.Closer
 	// Meta is read by Open, and stored by WriteMeta.
 	Meta Meta
-	// Paused says that PausedSignal was there at the start.
-	Paused bool
+	// Paused says that PausedSignal was there at the start, and PauseText is its content.
+	Paused    bool
+	PauseText string
 }
 
 // At returns the directory at a path, which is not open yet.
@@ -122,8 +123,10 @@ func (d *Dir) Open() (err error) {
 	}
 	vfs.MakePrivate(d.Path, append([]string{"LOCK", MetaName, LastBackupName, backup.LogFolder, FeaturesFolder, "engine", "spill", "subscriptions", "temporary"},
 		StoreFolders...)...)
-	d.Paused = d.Has(PausedSignal)
 	if err = d.checkRestored(); err == nil {
+		err = d.readPause()
+	}
+	if err == nil {
 		err = d.readMeta()
 	}
 	if err == nil {

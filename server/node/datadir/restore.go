@@ -63,10 +63,13 @@ func ForServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 		if r.Omitted != nil {
 			err = dropOmittedUndo(d.FS, folder, r.Omitted)
 		}
-		for signal, set := range map[string]bool{PausedSignal: o.Paused, RebuildSignal: r.Incomplete} {
-			if set {
-				err = errors.Join(err, vfs.Replace(d.FS, d.Join(signal), nil))
-			}
+		if r.Incomplete {
+			err = errors.Join(err, vfs.Replace(d.FS, d.Join(RebuildSignal), nil))
+		}
+		if o.Rehearsal {
+			err = errors.Join(err, d.pause(""))
+		} else if !o.TakeOver {
+			err = errors.Join(err, d.pause(undecided))
 		}
 		return errors.Join(err, vfs.Replace(d.FS, d.Join(MetaName), append(b, '\n')))
 	}

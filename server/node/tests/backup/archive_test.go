@@ -76,7 +76,7 @@ func openRepo(t *testing.T, url string, key backup.Key) backup.Store {
 func restoreTarget(t *testing.T, repo backup.Store, target backup.Target) *nodetest.Server {
 	t.Helper()
 	data := filepath.Join(t.TempDir(), "copy")
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: data, Target: target}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: repo, Data: data, Target: target}); err != nil {
 		t.Fatal(err)
 	}
 	return nodetest.StartOn(t, data)

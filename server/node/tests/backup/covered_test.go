@@ -24,7 +24,7 @@ import (
 
 func restoreWithoutHistory(t testing.TB, repo backup.Store, at time.Time) (string, *backup.Result, error) {
 	data := filepath.Join(t.TempDir(), "copy")
-	r, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: data, Target: backup.Target{Time: at, Latest: at.IsZero()}, WithoutHistory: true})
+	r, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: repo, Data: data, Target: backup.Target{Time: at, Latest: at.IsZero()}, WithoutHistory: true})
 	return data, r, err
 }
 

@@ -241,7 +241,7 @@ func (w *workload) note(step string) {
 func (w *workload) check(m *moment, withoutHistory bool) bool {
 	t := w.t
 	data := filepath.Join(t.TempDir(), "copy")
-	r, err := node.Restore(t.Context(), backup.RestoreOptions{Store: w.repo, Data: data, Target: backup.Target{Time: m.time}, WithoutHistory: withoutHistory})
+	r, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: w.repo, Data: data, Target: backup.Target{Time: m.time}, WithoutHistory: withoutHistory})
 	if errs.Is(err, errs.NotFound) && !m.certain {
 		t.Logf("after %s: %v", m.step, err)
 		return false

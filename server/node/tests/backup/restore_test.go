@@ -112,7 +112,7 @@ func TestAPausedCopyIsNotPreferredAndSendsNothing(t *testing.T) {
 	s, c := fixture.StartAt(t, "", now)
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'sent')")
 	first := fixture.BackUp(t, s, repo)
-	o := backup.RestoreOptions{Store: repo, Data: t.TempDir(), Target: backup.Target{Latest: true}, Paused: true}
+	o := backup.RestoreOptions{Store: repo, Data: t.TempDir(), Target: backup.Target{Latest: true}, Rehearsal: true}
 	if _, err := node.Restore(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
@@ -134,6 +134,31 @@ func TestAPausedCopyIsNotPreferredAndSendsNothing(t *testing.T) {
 	if r, err := node.Restore(t.Context(), o); err != nil || r.Backup != first.ID {
 		t.Errorf("%+v, %v", r, err)
 	}
+}
+
+// A copy whose operator has said nothing may be the real server, so a restore must not pass over its backups.
+func TestACopyIsPausedUntilItTakesOver(t *testing.T) {
+	t.Parallel()
+	now, repo := clock.NewManual(fixture.NextHour()), fixture.NewRepo(t)
+	s, c := fixture.StartAt(t, "", now)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'sent')")
+	fixture.BackUp(t, s, repo)
+	s.Stop(t)
+	o := backup.RestoreOptions{Store: repo, Data: t.TempDir(), Target: backup.Target{Latest: true}}
+	if _, err := node.Restore(t.Context(), o); err != nil {
+		t.Fatal(err)
+	}
+	mark(now)
+	paused, c := fixture.StartAt(t, o.Data, now)
+	nodetest.Exec(t, c, "INSERT INTO t VALUES (1)")
+	awaitAlarm(t, paused.HTTP, "is paused", true)
+	nodetest.Refused(t, c, "CREATE SUBSCRIPTION s CONNECTION 'host=127.0.0.1 port=1' PUBLICATION p", "55000")
+	fixture.BackUp(t, paused, repo)
+	fixture.WantRows(t, c, "SELECT count(*) FROM sent", "0")
+	paused.Stop(t)
+
+	_, c = fixture.StartAt(t, fixture.MustRestore(t, repo, time.Time{}), now)
+	nodetest.Eventually(t, c, "SELECT _key FROM sent", "1")
 }
 
 func TestARestoreToThePastExpiresNothing(t *testing.T) {
@@ -366,7 +391,7 @@ func TestFilesArePrivate(t *testing.T) {
 	fixture.BackUp(t, s, repo)
 	s.Stop(t)
 	syscall.Umask(0)
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: filepath.Join(root, "copy"), Target: backup.Target{Latest: true}}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: repo, Data: filepath.Join(root, "copy"), Target: backup.Target{Latest: true}}); err != nil {
 		t.Fatal(err)
 	}
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {

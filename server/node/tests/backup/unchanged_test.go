@@ -57,7 +57,7 @@ func TestWhenABackupTrustsTheMetadataOfAFile(t *testing.T) {
 			}
 			second := writeAndBackUp(data, "new")
 			restored := filepath.Join(t.TempDir(), "copy")
-			_, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: restored, Backup: second.ID, Target: backup.Target{Latest: true}})
+			_, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: repo, Data: restored, Backup: second.ID, Target: backup.Target{Latest: true}})
 			if err != nil {
 				t.Fatal(err)
 			}

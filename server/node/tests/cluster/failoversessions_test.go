@@ -190,7 +190,7 @@ var _ = onFailover("backups", func(t *testing.T, f *failover) {
 	store, err := backup.Open(repo)
 	dir := filepath.Join(t.TempDir(), "data")
 	if err == nil {
-		_, err = node.Restore(t.Context(), backup.RestoreOptions{Store: store, Data: dir, Target: backup.Target{Latest: true}})
+		_, err = node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: store, Data: dir, Target: backup.Target{Latest: true}})
 	}
 	if err != nil {
 		t.Fatal(err)

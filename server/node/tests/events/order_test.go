@@ -119,7 +119,7 @@ func TestCatchingUpByIndexEqualsAScan(t *testing.T) {
 			repo := fixture.NewRepo(t)
 			fixture.BackUp(t, s, repo)
 			dir := t.TempDir()
-			_, err := node.Restore(t.Context(), backup.RestoreOptions{Store: repo, Data: dir, Target: backup.Target{Latest: true}})
+			_, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: repo, Data: dir, Target: backup.Target{Latest: true}})
 			fixture.MustSucceed(t, err)
 			s = nodetest.StartOn(t, dir)
 			c = s.Connect(t)

@@ -102,7 +102,7 @@ func TestExternalLog(t *testing.T) {
 	nodetest.Expect(t, nodetest.StartOn(t, fixture.MustRestore(t, store, between)).Connect(t),
 		"SELECT count(*), (SELECT count(*) FROM pages) FROM pg_roles WHERE rolname IN ('early', 'middle')", "2|5")
 	restored := filepath.Join(t.TempDir(), "restored")
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: store, Data: restored, Target: backup.Target{Latest: true}}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: store, Data: restored, Target: backup.Target{Latest: true}}); err != nil {
 		t.Fatal(err)
 	}
 	e := nodetest.StartOn(t, restored).Connect(t)

@@ -109,7 +109,7 @@ func TestExternalForeign(t *testing.T) {
 		t.Fatal(err)
 	}
 	restored := filepath.Join(t.TempDir(), "restored")
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: store, Data: restored, Target: backup.Target{Latest: true}}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: store, Data: restored, Target: backup.Target{Latest: true}}); err != nil {
 		t.Fatal(err)
 	}
 	e := nodetest.StartOn(t, restored).Connect(t)

@@ -242,7 +242,7 @@ func (h *history) restore(m pastMoment) {
 		h.t.Fatal(err)
 	}
 	dir := filepath.Join(h.t.TempDir(), "data")
-	_, err = node.Restore(h.t.Context(), backup.RestoreOptions{Store: store, Data: dir, Target: backup.Target{Time: m.at}})
+	_, err = node.Restore(h.t.Context(), backup.RestoreOptions{TakeOver: true, Store: store, Data: dir, Target: backup.Target{Time: m.at}})
 	if errs.Is(err, errs.NotFound) && (!m.covered || nodetest.OverKafka()) { // a cluster keeps no dropped topic for the next backup
 		return
 	}

@@ -228,7 +228,7 @@ func restoreShard(t *testing.T, repo string, target backup.Target) string {
 		t.Fatal(err)
 	}
 	data := filepath.Join(t.TempDir(), "restored")
-	if _, err := node.Restore(t.Context(), backup.RestoreOptions{Store: store, Data: data, Target: target}); err != nil {
+	if _, err := node.Restore(t.Context(), backup.RestoreOptions{TakeOver: true, Store: store, Data: data, Target: target}); err != nil {
 		t.Fatal(err)
 	}
 	return data
