@@ -328,6 +328,9 @@ func TestRestoreToOffset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if next, _ := s.PositionOf(log.Partition{Topic: a.ID, Index: 1}, 58); next == p { // The append goes on after the target.
+		p.Sequence--
+	}
 	if r, _ := restore(t, store, Target{Offsets: []TargetOffset{{"a", 1, 57}}}); r.Position.Position != p {
 		t.Fatalf("%v, the log says %v", r.Position, p)
 	}
