@@ -181,7 +181,7 @@ func TestProgressTopicIsTheServers(t *testing.T) {
 	for _, topic := range []string{"a", "b"} {
 		nodetest.Exec(t, c, "CREATE PUBLICATION p FOR TABLE __migrations WITH (topic = first)", "ALTER PUBLICATION p SET (topic = "+topic+")")
 		nodetest.Eventually(t, c, records(topic), `1|{"id":1}`)
-		nodetest.Exec(t, c, "DROP PUBLICATION p", "DROP TABLE __publications")
+		nodetest.Exec(t, c, "DROP PUBLICATION p", "DROP FOREIGN TABLE __publications")
 	}
 }
 
@@ -317,8 +317,8 @@ func TestAStreamOverAPublishedTopicIsDroppedWithoutIt(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1); CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out')",
 		"CREATE TABLE s (id int) WITH (append_only, topic = 'out')")
 	nodetest.Eventually(t, c, "TABLE s", "1")
-	nodetest.Refused(t, c, "DROP TABLE s", "2BP01")
-	nodetest.Exec(t, c, "ALTER TABLE s SET (keep_topic)", "DROP TABLE s", "INSERT INTO t VALUES (2)")
+	nodetest.Refused(t, c, "ALTER TABLE s SET (keep_topic = false); DROP TABLE s", "2BP01")
+	nodetest.Exec(t, c, "DROP TABLE s", "INSERT INTO t VALUES (2)")
 	nodetest.Eventually(t, c, "SELECT _key FROM out ORDER BY _offset", "1\n2")
-	nodetest.Refused(t, c, "DROP TABLE out", "2BP01")
+	nodetest.Refused(t, c, "DROP FOREIGN TABLE out", "2BP01")
 }

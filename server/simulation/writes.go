@@ -1,13 +1,9 @@
 package simulation
 
 import (
-	"context"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/server/node"
 )
 
 // parseChanges returns the changes of an operation that a protocol can make.
@@ -102,34 +98,15 @@ type sentBatch struct {
 	producer int64
 	records  []message
 	at       time.Time
-	topic    log.TopicID
-}
-
-// findTopic returns the id that a topic has on a server, or zero if the server cannot be asked now.
-func (s *server) findTopic(name string) (id log.TopicID) {
-	_ = s.current.withNode(func(_ context.Context, n *node.Node) error {
-		topic, _ := n.Log.Topic(name)
-		id = topic.ID
-		return nil
-	})
-	return id
-}
-
-// mayHaveLostTopic reports whether TRUNCATE on a full disk may have replaced the batch's topic. As in Kafka, a new topic knows no producer.
-func (b sentBatch) mayHaveLostTopic(s *server) bool {
-	const truncated = "accounts"
-	return b.records[0].topic == truncated && (b.topic.IsZero() || b.topic != s.findTopic(truncated))
 }
 
 func (r *run) sendBatch(records []message) error {
 	if !r.setup.has("idempotent") {
 		return r.client.produce(r.leader(), records)
 	}
-	leader := r.leader()
-	topic := leader.findTopic(records[0].topic)
-	id, err := r.client.produceOnce(leader, noProducer, records)
+	id, err := r.client.produceOnce(r.leader(), noProducer, records)
 	if err == nil {
-		r.unconfirmed = append(r.unconfirmed, sentBatch{id, records, time.Now(), topic})
+		r.unconfirmed = append(r.unconfirmed, sentBatch{id, records, time.Now()})
 	}
 	return err
 }
@@ -140,7 +117,7 @@ func (r *run) resend() error {
 	batches := r.unconfirmed
 	r.unconfirmed = nil
 	for _, b := range batches {
-		if time.Since(b.at) > deliveryTimeout || b.mayHaveLostTopic(r.leader()) {
+		if time.Since(b.at) > deliveryTimeout {
 			continue
 		}
 		if _, err := r.client.produceOnce(r.leader(), b.producer, b.records); err != nil {

@@ -118,7 +118,7 @@ func TestRenamesEndWithTheSubject(t *testing.T) {
 	s.expect("SELECT * FROM t ORDER BY id", "0|5\n1|5\n2|")
 }
 
-func TestDropKeepsOrReportsTheTopic(t *testing.T) {
+func TestDropKeepsTheTopic(t *testing.T) {
 	s := start(t)
 	says := func(statement, want string) {
 		t.Helper()
@@ -133,8 +133,9 @@ func TestDropKeepsOrReportsTheTopic(t *testing.T) {
 	s.exec("INSERT INTO fed VALUES (3)")
 	says("DROP TABLE own", "")
 	s.produce("raw", "", "text")
-	says("DROP TABLE raw", `deletes topic "raw"`)
-	says("DROP TABLE fed", `deletes topic "fed" with about 3 records`)
+	says("DROP FOREIGN TABLE raw", "")
+	says("DROP TABLE fed", "")
+	s.expect("SELECT to_regclass('own'), to_regclass('raw'), to_regclass('fed')", "||")
 
 	// What SQL wrote, updated and deleted comes back, also under another format.
 	s.exec("CREATE TABLE t (n int, j jsonb NOT NULL DEFAULT '1')", "INSERT INTO t VALUES (1, 'null'), (2, '2')")
@@ -150,7 +151,7 @@ func TestDropKeepsOrReportsTheTopic(t *testing.T) {
 	s.expect("SELECT *, (SELECT count(*) FROM t__rejected) FROM t ORDER BY n", "1|null|0\n30|1|0")
 	s.exec("BEGIN; DROP TABLE t; CREATE TABLE u (n text) WITH (topic = 't'); COMMIT")
 	s.expect("SELECT * FROM u ORDER BY n", "1\n30")
-	says("DROP TABLE u", `deletes topic "t"`)
+	says("DROP TABLE u", `topic "t" stays`)
 
 	// The topic stays its owner's.
 	s.exec("CREATE ROLE ann", "CREATE ROLE bob", "GRANT CREATE ON SCHEMA public TO ann", "SET ROLE ann", "CREATE TABLE mine (n int) WITH (append_only, keep_topic)",

@@ -59,6 +59,6 @@ func TestDeclaredAgainAfterKeyChange(t *testing.T) {
 			s.exec("DROP TABLE t", "CREATE TABLE t ("+c.last+")"+options)
 			s.expect("SELECT *, (SELECT count(*) FROM t__rejected) FROM t ORDER BY id", "b|4|0\nc|5|0")
 		}
-		s.exec("DROP TABLE t")
+		s.exec("DROP TABLE t", "DROP FOREIGN TABLE t")
 	}
 }

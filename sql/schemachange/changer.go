@@ -24,6 +24,8 @@ type Changer struct {
 	rewriting delta.RelationID
 	// quiet suppresses notices.
 	quiet bool
+	// topicOrigins is the last result of readTopicOrigins.
+	topicOrigins map[string]bool
 }
 
 // pending is what a transaction has defined.

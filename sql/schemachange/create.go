@@ -59,7 +59,6 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		return old, false, nil
 	case exists && c.Replace && old.Kind == rel.Kind:
 		d.replaced = old.ID
-		d.warnOfResetOptions(old, rel)
 		if err := d.replaceView(ctx, old, rel); err != nil {
 			return nil, false, err
 		}
@@ -183,7 +182,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		}
 		owner, has := s.snapshot().ByTopic(t.ID)
 		topic.ID, topic.Partitions, topic.Config = t.ID.String(), max(t.Partitions, partitions), t.Config
-		rel.Topic, rel.Starts = t.ID, log.Starts(s.db.o.Log, t)
+		rel.Topic, rel.Starts, rel.CreatedTopic = t.ID, log.Starts(s.db.o.Log, t), false
 		s.inheritErasures(rel, name)
 		if has {
 			s.beginAtRekey(rel, owner.Rekeyed)
@@ -196,7 +195,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 			}
 		}
 	} else {
-		rel.Topic = newTopicID()
+		rel.Topic, rel.CreatedTopic = newTopicID(), true
 		topic.ID = hex.EncodeToString(rel.Topic[:])
 	}
 	rel.TopicName = name

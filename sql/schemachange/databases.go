@@ -106,7 +106,7 @@ func (s *Changer) templated(name string) error {
 	return nil
 }
 
-// dropDatabase removes a database with all its relations and their topics.
+// dropDatabase removes a database with all its relations, and the topics that they have created.
 func (s *Changer) dropDatabase(ctx context.Context, d *definer, old *catalog.Database, force bool) error {
 	switch old.ID {
 	case s.session.Database():

@@ -13,14 +13,13 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file handles the link between a table or stream and its topic: dropping or keeping the topic, and reading it again in another
+// This file handles the link between a table or stream and its topic: where its records begin, and reading them again in another
 // format. A raw relation is how SQL shows a topic without a schema. A relation's Mapping is the version of the rules by which its records
 // become rows, and to raise it is to store a definition with newer rules.
 
@@ -31,72 +30,6 @@ func hasRecords(r *catalog.Relation) bool {
 
 // raiseBatch bounds the definitions of one append of raiseMappings.
 const raiseBatch = 32
-
-// dropWithTopic ends a relation. Its topic ends too, unless it has the option keep_topic.
-func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) error {
-	s, r := d.s, &catalog.Record{ID: rel.ID, Dropped: true}
-	topic, stored := s.db.o.Log.TopicByID(rel.Topic)
-	if stored && rel.Options[catalog.KeepTopic] == "true" {
-		if s.session.Tx().Changed(rel.ID) {
-			return errs.SQL(codes.ObjectInUse, "cannot drop table %s and keep its topic: this transaction has changed its rows", rel.Name).WithHint("Commit first.")
-		}
-		if err := d.add(r); err != nil {
-			return err
-		}
-		return d.keepTopic(rel)
-	}
-	if r.Topic = s.topicOf(rel); r.Topic != nil {
-		r.Topic.Dropped = true
-	}
-	if stored && s.deletes(ctx, topic) {
-		if n := s.foreignRecords(ctx, rel, topic); n > 0 {
-			notice := errs.SQL(codes.SuccessfulCompletion, "drop deletes topic %q with about %d records, including events that table %q did not create", topic.Name, n, rel.Name)
-			if s.db.shared() { // it is not known who wrote them
-				notice.Message = fmt.Sprintf("drop deletes topic %q with about %d records", topic.Name, n)
-			}
-			if rel.Kind != catalog.Raw {
-				notice.Hint = "ALTER TABLE ... SET (keep_topic) before DROP TABLE keeps a table's topic."
-			}
-			s.raise("NOTICE", notice)
-		}
-	}
-	return d.add(r)
-}
-
-// deletes reports whether dropping a topic removes its records. In a Kafka cluster, another program's topic stays.
-func (s *Changer) deletes(ctx context.Context, t log.Topic) bool {
-	shared := s.db.o.Log.Shared()
-	if shared == nil {
-		return true
-	}
-	there, err := shared.Describe(ctx, t.Name)
-	return err == nil && there.Own
-}
-
-// keepTopic gives the topic of a dropped relation a raw relation, which only the owner may read.
-func (d *definer) keepTopic(rel *catalog.Relation) error {
-	s := d.s
-	topic := s.topicOf(rel)
-	// The records must wait for the next declaration: a table's are not compacted by the bytes of their keys, and a stream's do not begin to expire.
-	config := map[string]string{}
-	maps.Copy(config, topic.Config)
-	if rel.Kind == catalog.Table {
-		config[cleanupPolicy] = ""
-	} else if config[retentionMS] == "" && !s.db.shared() {
-		config[retentionMS] = "-1"
-	}
-	topic.Config = config
-	raw := &catalog.Relation{ID: d.id(), Schema: "public", Name: topic.Name, Kind: catalog.Raw, Columns: catalog.RawColumns,
-		Topic: rel.Topic, TopicName: topic.Name, Rekeyed: rel.Rekeyed, Access: catalog.Access{Owner: rel.Owner}}
-	for i := 2; ; i++ {
-		if _, taken := s.snapshot().Lookup(raw.Schema, raw.Name); !taken {
-			break
-		}
-		raw.Name = fmt.Sprintf("%s-%d", topic.Name, i)
-	}
-	s.notice(codes.SuccessfulCompletion, "topic %q stays, as relation %q", topic.Name, raw.Name)
-	return d.add(&catalog.Record{ID: raw.ID, Relation: raw, Topic: topic})
-}
 
 // stableOffsets returns, for each partition of a relation's topic, the offset below which all records have taken effect.
 func (s *Changer) stableOffsets(rel *catalog.Relation) []int64 {
@@ -124,50 +57,6 @@ func (s *Changer) beginAtRekey(rel *catalog.Relation, rekeyed []int64) {
 	if skipped > 0 {
 		s.notice(codes.SuccessfulCompletion, "table %q begins where a change of the primary key wrote all rows again, after %d earlier records", rel.Name, skipped)
 	}
-}
-
-// maxProbes bounds the appends that a DROP looks at to tell who wrote a topic.
-const maxProbes = 64
-
-// foreignRecords returns the number of offsets of a topic that has records which SQL did not write into rel, and otherwise 0. It looks at
-// the ends of the partitions and at evenly spaced offsets between them. In doubt the records are foreign.
-func (s *Changer) foreignRecords(ctx context.Context, rel *catalog.Relation, t log.Topic) (total int64) {
-	l, foreign, probes := s.db.o.Log, rel.Starts != nil || rel.Kind == catalog.Raw || s.db.shared(), 0
-	for i := range t.Partitions {
-		p := log.Partition{Topic: t.ID, Index: i}
-		b, err := l.Bounds(p)
-		total += b.End - b.Start
-		if err != nil {
-			continue
-		}
-		n := min(b.End-b.Start, int64(max(maxProbes/t.Partitions, 2)))
-		var last log.Position
-		for k := int64(0); k < n && !foreign && probes < 2*maxProbes; k++ {
-			at, err := l.PositionOf(p, b.Start+(b.End-1-b.Start)*k/max(n-1, 1))
-			if err == nil && at != last {
-				last, probes = at, probes+1
-				foreign = produced(ctx, l, p, at)
-			}
-		}
-	}
-	if !foreign {
-		return 0
-	}
-	return total
-}
-
-// produced reports whether a Kafka client, and not SQL, wrote a partition's records in the append at a Position. For a Kafka transaction
-// only the append that commits it counts.
-func produced(ctx context.Context, l log.Log, p log.Partition, at log.Position) bool {
-	entries, err := l.ReadFrom(ctx, log.Position{Epoch: at.Epoch, Sequence: at.Sequence - 1}, 1)
-	if err != nil || entries[0].Position != at || entries[0].Txn != 0 {
-		return false
-	}
-	return slices.ContainsFunc(entries[0].Commits, func(r log.TxnRange) bool { return r.Partition == p }) ||
-		slices.ContainsFunc(entries[0].Batches, func(b log.PartitionBatch) bool {
-			h, err := record.ParseHeader(b.Batch)
-			return b.Partition == p && err == nil && !h.Transactional() && !h.Control()
-		})
 }
 
 // unread refuses to take a topic's raw relation away from the views that read it.
@@ -199,6 +88,9 @@ func (d *definer) redeclare(ctx context.Context, old, next *catalog.Relation) er
 			WithHint("ALTER TABLE ... SET (keep_topic), drop the table, and declare it again over its topic.")
 	}
 	d.renumber(old, next)
+	if next.CreatedTopic, err = s.createdTopic(ctx, old); err != nil { // Starts is about to hide the answer.
+		return err
+	}
 	if t, ok := s.db.o.Log.TopicByID(old.Topic); ok {
 		if err := s.equalOnMembers(next, t); err != nil {
 			return err

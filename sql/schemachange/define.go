@@ -12,8 +12,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
-	"github.com/miracledb/miracledb/sql/bind"
-	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -38,6 +36,10 @@ type definer struct {
 	vacant []string
 	// doomed are the relations that the statement drops.
 	doomed []delta.RelationID
+	// deletesTopics is set if the statement asks for the deletion of the topics whose relations it drops.
+	deletesTopics bool
+	// kept is the raw relation that keepTopic is adding. Its database and its owner are not the session's.
+	kept delta.RelationID
 	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
 	retargeting bool
 	// emptying is set while tables get empty successors, over which their views are computed again.
@@ -100,6 +102,9 @@ func (d *definer) add(rs ...*catalog.Record) error {
 				return err
 			}
 		}
+		if err := refuseOptionsOfTopics(r); err != nil {
+			return err
+		}
 		if err := d.checkLevel(r); err != nil {
 			return err
 		}
@@ -146,10 +151,12 @@ func (d *definer) add(rs ...*catalog.Record) error {
 			return err
 		}
 		d.noteSpace(r)
-		d.warnOfMissingClock(r)
 		r.Version = d.s.snapshot().Version(r.ID) + 1
 		next, err := d.s.snapshot().With(r)
 		if err != nil {
+			return err
+		}
+		if err := d.checkSettings(next, r); err != nil {
 			return err
 		}
 		if err := d.s.session.Tx().Define(r); err != nil {
@@ -187,6 +194,9 @@ func (d *definer) keepsReferred(next *catalog.Relation) error {
 
 // place puts a new object into the session's database.
 func (d *definer) place(r *catalog.Record) {
+	if r.ID == d.kept {
+		return
+	}
 	snap := d.s.snapshot()
 	if r.Relation != nil {
 		r.Relation.Database = snap.Within()
@@ -295,33 +305,4 @@ func clone(rel *catalog.Relation) *catalog.Relation {
 	c := *rel
 	c.Indexes, c.Checks, c.ForeignKeys = slices.Clone(rel.Indexes), slices.Clone(rel.Checks), slices.Clone(rel.ForeignKeys)
 	return &c
-}
-
-// warnOfMissingClock warns of a new generated column or check that may convert a value to timetz. A replay must repeat its result, so it
-// cannot know which offset a zone has today.
-func (d *definer) warnOfMissingClock(r *catalog.Record) {
-	if r.Dropped || r.Relation == nil || !hasRecords(r.Relation) {
-		return
-	}
-	var known []bind.Text
-	if old, exists := d.s.snapshot().ByID(r.ID); exists {
-		_, known = bind.Texts(old)
-	}
-	_, texts := bind.Texts(r.Relation)
-	for _, t := range texts {
-		isKnown := slices.ContainsFunc(known, func(k bind.Text) bool { return *k.SQL == *t.SQL })
-		if isKnown || t.Part != bind.GeneratedPart && t.Part != bind.CheckPart {
-			continue
-		}
-		var read expr.SettingSet
-		for _, reach := range pinnedBy(d.s.snapshot(), t) {
-			read |= reach.Reads
-		}
-		if e, err := bind.AnalyzeExpr(*t.SQL, r.Relation); err == nil { // It fails for a routine that the definition does not carry yet.
-			read |= expr.SettingsReadWithin(e)
-		}
-		if read.Has(expr.Today) {
-			d.s.warn(codes.Warning, "%q is computed without a clock, so a timetz in a named zone gets a wrong offset there: give a fixed offset as an interval", t.Name)
-		}
-	}
 }

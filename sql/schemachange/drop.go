@@ -23,6 +23,7 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 	if err != nil {
 		return err
 	}
+	d.deletesTopics = st.What == ddl.ForeignTable
 	for _, name := range st.Missing {
 		s.notice(codes.SuccessfulCompletion, "%s %q does not exist, skipping", strings.ToLower(st.What), name)
 	}

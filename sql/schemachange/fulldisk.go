@@ -42,8 +42,11 @@ func fillsStore(old, next *catalog.Relation) bool {
 	return next.Kind == catalog.MaterializedView && !next.SameRows(old) || HasOtherIndex(next, old)
 }
 
-// keepsLess reports whether a definition has a shorter retention, or lacks an index or a column.
+// keepsLess reports whether a definition has a shorter retention, gives up its topic, or lacks an index or a column.
 func keepsLess(old, next *catalog.Relation) bool {
+	if next.Options[catalog.KeepTopic] == "false" && old.Options[catalog.KeepTopic] != "false" {
+		return true
+	}
 	if next.Retention > 0 && (old.Retention == 0 || next.Retention < old.Retention) {
 		return true
 	}
@@ -98,6 +101,7 @@ func (d *definer) emptySuccessor(ctx context.Context, old *catalog.Relation) err
 	}
 	next := clone(old)
 	next.Topic, next.Starts, next.Rekeyed, next.Replaces = newTopicID(), nil, nil, old.ID
+	next.CreatedTopic = true
 	d.renumber(old, next)
 	dropped, created := d.s.topicOf(old), d.s.topicOf(old)
 	dropped.Dropped, created.ID = true, next.Topic.String()

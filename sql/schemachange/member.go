@@ -104,7 +104,9 @@ func (d *definer) checkMember(p *catalog.Publication, m *catalog.Member) error {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q needs a key to be published to the compacted topic %q", plan.Relation.Name, m.Topic).
 			WithHint("Name its columns with the option key.")
 	}
-	d.s.warnOfIgnoredSettings(plan)
+	if err := d.s.checkPublishedSettings(plan); err != nil {
+		return err
+	}
 	if column := plan.findNullableKeyColumn(); column != nil {
 		d.s.warn(codes.Warning, "the key column %q of %q may be NULL, and the updates and deletes of such rows cannot be told apart: declare it NOT NULL, or add the primary key to key",
 			column.Name, plan.Relation.Name)
@@ -366,9 +368,12 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 // passPublications is leavePublications. rewritten says that the transaction has all rows of the successor, so that only those are sent which differ.
 func (d *definer) passPublications(ctx context.Context, old, successor *catalog.Relation, rewritten bool) error {
 	snap := d.s.snapshot()
-	keepsTopic := successor == nil && old.Options[catalog.KeepTopic] == "true"
-	if old.TopicName != "" && !keepsTopic {
-		if p := snap.PublicationInto(old.TopicName); p != nil {
+	if p := snap.PublicationInto(old.TopicName); old.TopicName != "" && p != nil {
+		keepsTopic, err := d.keepsTopic(ctx, old)
+		if err != nil {
+			return err
+		}
+		if successor != nil || !keepsTopic {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop topic %s because publication %s writes to it", old.TopicName, p.Name).
 				WithHint("Drop the publication first. Or keep the topic of a stream, with ALTER TABLE ... SET (keep_topic).")
 		}

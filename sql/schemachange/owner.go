@@ -392,7 +392,7 @@ func (s *Changer) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 		behaviour = " cascade"
 	}
 	for _, o := range dropOrder(objects(s.snapshot())) {
-		if !of[o.access.OwnerID()] {
+		if !of[o.access.OwnerID()] || o.relation != nil && o.relation.Kind == catalog.Raw {
 			continue
 		}
 		if _, err := s.find(plan.Object{Class: o.class, ID: o.id}); err != nil {
@@ -411,6 +411,9 @@ func (s *Changer) dropOwned(ctx context.Context, st *plan.DropOwned) error {
 		if err := s.session.Run(ctx, "drop "+o.dropName(s.snapshot())+behaviour); err != nil {
 			return err
 		}
+	}
+	if err := d.disownTopics(of); err != nil {
+		return err
 	}
 	for _, o := range append(objects(s.snapshot()), databaseObjects(s.snapshot())...) {
 		next, changed := without(o, of)
@@ -447,7 +450,7 @@ func hasNoEffect(a *catalog.DefaultACL) bool {
 func (o *object) dropName(snap *catalog.Snapshot) string {
 	quote := func(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
 	if o.relation != nil {
-		return strings.TrimPrefix(bind.KindWord(o.relation), "foreign ") + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
+		return bind.KindWord(o.relation) + " " + quote(o.relation.Schema) + "." + quote(o.relation.Name)
 	}
 	if t, ok := snap.TypeByID(catalogOID(o.id)); ok {
 		return t.Word() + " " + quote(t.Schema) + "." + quote(t.Name)

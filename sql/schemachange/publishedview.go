@@ -213,22 +213,6 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 	return nil
 }
 
-// warnOfIgnoredSettings warns if a published view or a row filter may give this session other results than it gives the publication.
-func (s *Changer) warnOfIgnoredSettings(r *Records) {
-	var read expr.SettingSet
-	if r.Query != nil {
-		read |= plan.SettingsRead(r.Query)
-	}
-	if r.Filter != nil {
-		read |= expr.SettingsReadWithin(r.Filter)
-	}
-	format := s.session.Format()
-	if read.Has(expr.Settings{Zone: format.Location, Dates: format.Dates}.Differences(expr.Settings{})) {
-		s.warn(codes.Warning, "publication %q evaluates %q in UTC and reads dates with the month first, unlike this session: publish a materialized view to keep these settings",
-			r.Publication.Name, r.Relation.Name)
-	}
-}
-
 // warnOfRenamedKey warns if the keys of a member's records are JSON objects, and a statement has renamed one of their fields.
 func (s *Changer) warnOfRenamedKey(p *catalog.Publication, m *catalog.Member, before *catalog.Snapshot) {
 	was, existed := before.ByID(m.Published())

@@ -26,7 +26,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		return err
 	}
 	rel.Access, rel.Comment, rel.Columns = old.Access, old.Comment, slices.Clone(rel.Columns)
-	rel.Security = catalog.Security{Enabled: old.Security.Enabled || rel.Security.Enabled, Forced: old.Forced, Policies: old.Policies}
+	rel.Security = catalog.Security{Enabled: rel.Security.Enabled, Forced: old.Forced, Policies: old.Policies}
 	for i, c := range old.Columns[:min(len(old.Columns), len(rel.Columns))] {
 		rel.Columns[i].ACL, rel.Columns[i].Comment = c.ACL, c.Comment
 	}
@@ -66,21 +66,6 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		return nil
 	}
 	return d.succeedView(old, rel)
-}
-
-// warnOfResetOptions names the options of the view old that CREATE OR REPLACE resets, because its statement leaves them out.
-func (d *definer) warnOfResetOptions(old, rel *catalog.Relation) {
-	if !d.s.who().Owns(&old.Access) {
-		return
-	}
-	for _, o := range []struct {
-		name  string
-		isSet bool
-	}{{"emit", old.Final}, {"retention", old.Retention > 0}, {"on_fault", old.SkipsFaults()}} {
-		if _, isNamed := rel.Options[o.name]; o.isSet && !isNamed {
-			d.s.warn(codes.Warning, "materialized view %q loses its option %s = '%s', because the statement does not repeat it", old.Name, o.name, old.Options[o.name])
-		}
-	}
 }
 
 // succeedView ends a materialized view, and gives rel a new id under which the view's readers read it.

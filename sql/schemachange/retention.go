@@ -41,7 +41,7 @@ func (d *definer) timed(r *catalog.Record) error {
 		}
 		if next.AppendOnly && old.Final && !next.Final {
 			return errs.SQL(codes.FeatureNotSupported, "cannot reset emit of materialized view %q, which is stored as a stream", old.Name).
-				WithHint("Use CREATE OR REPLACE MATERIALIZED VIEW without the option.")
+				WithHint("Use CREATE OR REPLACE MATERIALIZED VIEW ... WITH (emit = 'on_change').")
 		}
 		if old.AppendOnly && !next.KeepsRows { // its rows may be replaced
 			if err := d.holdEvents(old); err != nil {
@@ -58,33 +58,47 @@ func (d *definer) timed(r *catalog.Record) error {
 	}
 	next.Expired = old.Expired
 	if old.Timing == next.Timing {
+		if r.ID == d.replaced && !next.SameRows(old) {
+			return d.checkRetention(next)
+		}
 		return nil
 	}
 	if old.Retention > 0 {
 		next.Expired = old.Horizon(d.s.db.o.Clock.Now())
 	}
-	switch {
-	case next.Kind == catalog.Stream && r.Topic != nil:
+	if err := d.checkRetention(next); err != nil {
+		return err
+	}
+	if next.Kind == catalog.Stream && r.Topic != nil {
 		setRetention(r.Topic, next.Retention)
-		d.warnOfRetention(old, next)
+	}
+	d.warnOfRetention(old, next)
+	return nil
+}
+
+// checkRetention refuses a retention under which nothing would expire.
+func (d *definer) checkRetention(rel *catalog.Relation) error {
+	if rel.Retention == 0 || rel.Kind == catalog.Stream {
 		return nil
-	case next.Kind == catalog.MaterializedView:
-		p, err := CompileView(next, snap, neverRun)
+	}
+	if rel.Kind == catalog.MaterializedView {
+		p, err := CompileView(rel, d.s.snapshot(), neverRun)
 		if err != nil {
 			return err
 		}
-		if _, ok := p.Tier(); ok || next.Retention == 0 || next.AppendOnly && d.s.db.upgraded() {
-			d.warnOfRetention(old, next)
+		if _, isTier := p.Tier(); isTier || rel.AppendOnly && d.s.db.upgraded() {
 			return nil
 		}
 	}
-	next.Retention = 0
-	if next.Staged() {
-		d.s.warn(codes.Warning, "retention has no effect on materialized view %q: a view that merges the results of shards expires only as a tier, or as a stream of closed windows", next.Name)
-		return nil
+	refusal := errs.SQL(codes.InvalidParameterValue, "%s %q cannot have a retention", rel.Kind, rel.Name).
+		WithDetail("Only streams expire, views that only add rows, and views that group by a time bucket, show it and emit on change.")
+	if rel.Staged() {
+		refusal = refusal.WithDetail("A view that merges the results of shards expires only as a tier, or as a stream of closed windows.")
 	}
-	d.s.warn(codes.Warning, "retention has no effect on %s %q: only streams expire, views that only add rows, and views that group by a time bucket, show it and emit on change", next.Kind, next.Name)
-	return nil
+	if d.replaced != 0 {
+		return refusal.WithHint("To remove the option, replace the view WITH (retention = DEFAULT).")
+	}
+	return refusal
 }
 
 func (d *definer) warnOfRetention(old, next *catalog.Relation) {

@@ -3,6 +3,7 @@ package schemachange
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -68,4 +69,12 @@ func (s *Changer) DropTemporary(ctx context.Context) error {
 	}
 	own := slices.DeleteFunc(s.snapshot().Routines(), func(r *catalog.Routine) bool { return !catalog.IsTemporary(r.ID) })
 	return cmp.Or(d.dropRoutines(ctx, own, true), ctx.Err())
+}
+
+// refuseOptionsOfTopics refuses the options of a temporary table. All of them concern the topic that it does not have.
+func refuseOptionsOfTopics(r *catalog.Record) error {
+	if rel := r.Relation; rel != nil && rel.Kind == catalog.Table && catalog.IsTemporary(r.ID) && len(rel.Options) > 0 {
+		return errs.SQL(codes.InvalidParameterValue, "parameter %q does not apply to a temporary table, which has no topic", slices.Min(slices.Collect(maps.Keys(rel.Options))))
+	}
+	return nil
 }

@@ -168,6 +168,7 @@ func (s *Changer) DropTopic(ctx context.Context, topic log.Topic) error {
 	if err := def.unread(rel); err != nil {
 		return err
 	}
+	def.deletesTopics = true
 	if err := def.dropRelation(ctx, rel); err != nil {
 		return err
 	}

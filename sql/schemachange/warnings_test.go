@@ -36,18 +36,6 @@ func connectWithWarnings(t *testing.T) (*pgx.Conn, func(statement string, want .
 	}
 }
 
-func TestReplacementWarnsOfTheOptionsThatItResets(t *testing.T) {
-	c, expect := connectWithWarnings(t)
-	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz) WITH (append_only, event_time = 'ts', watermark = '1s')")
-	const replace, query = "CREATE OR REPLACE MATERIALIZED VIEW v ", " AS SELECT window_end, count(*) FROM tumble(s, ts, '1 min') GROUP BY 1"
-	const all = "WITH (emit = 'on_window_close', retention = '1 day', on_fault = 'skip')"
-	expect(replace + all + query)
-	expect(replace + all + query)
-	expect(replace+query, "emit = 'on_window_close'", "retention = '1 day'", "on_fault = 'skip'", "grows without bound")
-	expect(replace + all + query)
-	expect(replace + "WITH (emit = 'on_window_close', retention = '2 days', on_fault = 'fail')" + query)
-}
-
 func TestOnlyAViewThatHadRowsWarnsOfUnsentChanges(t *testing.T) {
 	c, expect := connectWithWarnings(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (a int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT 10 / a AS r FROM s",

@@ -342,8 +342,8 @@ func (d *Database) room() limit.Bytes {
 const truncateCost = 2
 
 // tooLargeToDelete reports whether TRUNCATE must replace the tables with empty ones, because the disk has no room to delete their rows one by
-// one. A table that is published to a topic is never replaced, since its consumers would get no deletions. Neither is a table with the option
-// keep_topic.
+// one. That deletes their topics, whose consumers get no deletions, so each table must allow it with keep_topic = false. A table that is
+// published to a topic is never replaced.
 func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
 	if s.db.o.Disk == nil {
 		return false
@@ -352,7 +352,7 @@ func (s *Session) tooLargeToDelete(tables []*catalog.Relation) bool {
 	for _, rel := range tables {
 		_, committed := s.db.o.Catalog.Current().ByID(rel.ID)
 		published := s.snapshot().Members(func(m *catalog.Member) bool { return m.Relation == rel.ID && m.Topic != "" })
-		if rel.Kind != catalog.Table || !committed || len(published) > 0 || rel.Options[catalog.KeepTopic] == "true" {
+		if rel.Kind != catalog.Table || !committed || len(published) > 0 || rel.Options[catalog.KeepTopic] != "false" {
 			return false
 		}
 		size += s.db.stores.Size(rel)

@@ -15,7 +15,7 @@ func TestACtidOfTwoRowsIsRefused(t *testing.T) {
 	nodetest.Refused(t, c, "SELECT ctid FROM t WHERE v = 'b'", "0A000")
 	for _, statement := range []string{
 		"DELETE FROM t WHERE ctid = '" + place + "'",
-		"DELETE FROM t WHERE ctid NOT IN (SELECT min(ctid) FROM t GROUP BY v)",
+		"DELETE FROM t WHERE ctid NOT IN (SELECT DISTINCT ON (v) ctid FROM t)",
 		"SELECT count(DISTINCT ctid) FROM t",
 	} {
 		nodetest.Refused(t, s.Connect(t), statement, "0A000")

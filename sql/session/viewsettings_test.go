@@ -1,13 +1,9 @@
 package session_test
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -152,30 +148,39 @@ func TestRowThatPassedACheckInAnotherDateOrderSurvivesAReplay(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT count(*), (TABLE v) FROM t", "2|2026-02-14")
 }
 
-func TestDefinitionsWarnOfWhatTheyCannotKeep(t *testing.T) {
+func TestDefinitionsRefuseSettingsThatTheyCannotKeep(t *testing.T) {
 	t.Parallel()
-	config := nodetest.Start(t).Connect(t).Config()
-	var notices []string
-	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notices = append(notices, n.Message) }
-	c, err := pgx.ConnectConfig(t.Context(), config)
-	if err != nil {
-		t.Fatal(err)
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE e (s text) WITH (append_only)", "CREATE VIEW days AS SELECT s::date FROM e", "CREATE VIEW texts AS TABLE e",
+		"CREATE PUBLICATION earlier FOR TABLE days WITH (topic = 'earlier')", "SET DateStyle = DMY", "CREATE PUBLICATION plain FOR TABLE texts WITH (topic = 'plain')",
+		"CREATE FUNCTION moved(z timetz) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN z AT TIME ZONE 'Asia/Tokyo'; END$$",
+		"CREATE FUNCTION day(s text) RETURNS date IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN s::date; END$$",
+		"CREATE TABLE g (z timetz, t timestamptz, local timestamp, s text, f float8, d date GENERATED ALWAYS AS (local::date) STORED)")
+	generated := func(typ, value string) string {
+		return "ALTER TABLE g ADD x " + typ + " GENERATED ALWAYS AS (" + value + ") STORED"
 	}
-	defer func() { _ = c.Close(context.Background()) }()
-	nodetest.Exec(t, c, "SET DateStyle = DMY", "CREATE TABLE e (s text) WITH (append_only)", "CREATE VIEW days AS SELECT s::date FROM e",
-		"CREATE FUNCTION moved(z timetz) RETURNS text IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN z AT TIME ZONE 'Asia/Tokyo'; END$$")
-	for _, one := range []struct{ statement, want string }{
-		{"CREATE TABLE g (z timetz, local text GENERATED ALWAYS AS (moved(z)) STORED)", "without a clock"},
-		{"ALTER TABLE g ADD CHECK (z > '10:00+00')", ""},
-		{"ALTER TABLE g ADD CHECK ((z AT TIME ZONE 'Asia/Tokyo')::time > '10:00')", "without a clock"},
-		{"CREATE PUBLICATION a FOR TABLE days WITH (topic = 'a')", "month first"},
-		{"CREATE PUBLICATION b FOR TABLE e WHERE (s::date > '2026-01-01') WITH (topic = 'b')", "month first"},
-		{"CREATE PUBLICATION c FOR TABLE e WHERE (s > 'a') WITH (topic = 'c')", ""},
+	for statement, state := range map[string]string{
+		generated("date", "t::date"):                  "42P17",
+		generated("date", "t"):                        "42P17",
+		generated("date", "s::date"):                  "42P17",
+		generated("date", "day(s)"):                   "42P17",
+		generated("text", "t::text"):                  "42P17",
+		generated("text", "moved(z)"):                 "42P17",
+		generated("bool", "t IS DISTINCT FROM local"): "42P17",
+		"ALTER TABLE g ALTER local TYPE timestamptz":  "42P17",
+		"CREATE TEMPORARY TABLE h (t timestamptz, d date GENERATED ALWAYS AS (t::date) STORED)": "42P17",
+		"ALTER TABLE g ADD CHECK ((z AT TIME ZONE 'Asia/Tokyo')::time > '10:00')":               "0A000",
+		"CREATE PUBLICATION a FOR TABLE days WITH (topic = 'a')":                                "0A000",
+		"CREATE PUBLICATION b FOR TABLE e WHERE (s::date > '2026-01-01') WITH (topic = 'b')":    "0A000",
+		"CREATE OR REPLACE VIEW texts AS SELECT s, s::date AS d FROM e":                         "2BP01",
 	} {
-		notices = nil
-		nodetest.Exec(t, c, one.statement)
-		if got := strings.Join(notices, "\n"); !strings.Contains(got, one.want) || one.want == "" && got != "" {
-			t.Errorf("%s: %q", one.statement, got)
-		}
+		nodetest.Refused(t, c, statement, state)
+	}
+	for _, statement := range []string{
+		generated("date", "(t AT TIME ZONE 'Asia/Tokyo')::date"), generated("bool", "t > '01/02/2026'"), generated("text", "f::text"), generated("time", "z::time"),
+		"ALTER TABLE g ADD CHECK (z > '10:00+00')", "ALTER TABLE g ADD CHECK ((z AT TIME ZONE interval '9 hours')::time > '10:00')",
+		"CREATE PUBLICATION c FOR TABLE e WHERE (s > 'a') WITH (topic = 'c')", "ALTER TABLE e ADD n int", "ALTER PUBLICATION earlier SET (enabled = false)",
+	} {
+		nodetest.Exec(t, c, "BEGIN", statement, "ROLLBACK")
 	}
 }

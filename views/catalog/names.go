@@ -20,7 +20,7 @@ func ReservedColumn(name string) bool {
 
 // Keys of Relation.Options.
 const (
-	// KeepTopic is set for a table or stream whose topic outlives DROP TABLE.
+	// KeepTopic says whether the topic of a table or stream outlives it. By default it does, unless the relation has created it.
 	KeepTopic = "keep_topic"
 	// CheckOption is a view's WITH CHECK OPTION: "local" or "cascaded".
 	CheckOption = "check_option"

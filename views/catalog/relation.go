@@ -221,6 +221,9 @@ type Relation struct {
 	// Topic is the relation's topic (zero for views and system relations).
 	Topic     log.TopicID `json:"-"`
 	TopicName string      `json:"topic_name,omitempty"`
+	// CreatedTopic is set for a table or stream whose topic was created for it, or for a relation that it replaces. Releases up to
+	// 0.20270105 do not record it.
+	CreatedTopic bool `json:"created_topic,omitempty"`
 	// Partitions is the number of the topic's partitions as of this definition.
 	Partitions int32 `json:"-"`
 	// CanonicalKeys, unless it is 0, is a number of partitions. A table then rejects a record whose key is not the canonical one, or that

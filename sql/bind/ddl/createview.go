@@ -1,6 +1,10 @@
 package ddl
 
 import (
+	"maps"
+	"slices"
+	"strings"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 	pg "github.com/pganalyze/pg_query_go/v6"
 
@@ -93,7 +97,7 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 		return nil, err
 	}
 	rel := &catalog.Relation{Schema: schema, Name: into.Rel.Relname, Kind: catalog.MaterializedView}
-	if rel.Options, err = a.optionsOf(into.Options, rel.Kind); err != nil {
+	if rel.Options, err = a.viewOptions(rel, into.Options); err != nil {
 		return nil, err
 	}
 	q, err := a.viewQuery(rel, n.Query, parse.Names(into.ColNames), "too many column names were specified")
@@ -121,6 +125,46 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 		}
 	}
 	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
+}
+
+// viewOptions reads WITH (...) of a materialized view. A replacement keeps the options that it does not name. The value DEFAULT removes
+// one, which ALTER cannot do for a fixed option.
+func (a *checker) viewOptions(view *catalog.Relation, list []*pg.Node) (map[string]string, error) {
+	options := map[string]string{}
+	if old, exists := a.o.Catalog.Lookup(view.Schema, view.Name); exists && a.st.Replace && old.Kind == view.Kind {
+		options = optionsInForce(old)
+	}
+	var given []*pg.Node
+	for _, n := range list {
+		d := n.GetDefElem()
+		if v, _ := parse.DefText(d); strings.EqualFold(v, "default") && slices.Contains(relationOptions[d.Defname].kinds, view.Kind) {
+			delete(options, d.Defname)
+		} else {
+			given = append(given, n)
+		}
+	}
+	named, err := a.optionsOf(given, view.Kind)
+	maps.Copy(options, named)
+	if len(options) == 0 {
+		return nil, err
+	}
+	return options, err
+}
+
+// optionsInForce returns the options of a materialized view, without those that an earlier release has stored and ignored.
+func optionsInForce(view *catalog.Relation) map[string]string {
+	options := map[string]string{}
+	maps.Copy(options, view.Options)
+	if view.Retention == 0 {
+		delete(options, "retention")
+	}
+	if !view.Final {
+		delete(options, "emit")
+	}
+	if view.Security.Enabled {
+		options["row_security"] = "on"
+	}
+	return options
 }
 
 // sessionless refuses what a materialized view cannot compute without a session, and fixes the settings by which it computes.

@@ -14,6 +14,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
+// ForeignTable is what DROP calls a topic without a schema, as the catalogs do.
+const ForeignTable = "FOREIGN TABLE"
+
 // drop checks DROP of relations, indexes and schemas.
 func (a *checker) drop(n *pg.DropStmt) (plan.Statement, error) {
 	out := &plan.Drop{What: objectWord(n.RemoveType), Cascade: n.Behavior == pg.DropBehavior_DROP_CASCADE, Concurrently: n.Concurrent}
@@ -21,6 +24,8 @@ func (a *checker) drop(n *pg.DropStmt) (plan.Statement, error) {
 	case pg.ObjectType_OBJECT_TYPE:
 		out.What = "TYPE"
 		return out, a.dropTypes(out, n)
+	case pg.ObjectType_OBJECT_FOREIGN_TABLE:
+		out.What = ForeignTable
 	case pg.ObjectType_OBJECT_EXTENSION:
 		return a.dropExtensions(n)
 	case pg.ObjectType_OBJECT_POLICY:
@@ -133,8 +138,18 @@ func (a *checker) dropOne(out *plan.Drop, n *pg.DropStmt, path []string) error {
 	if err := r.System(); err != nil {
 		return err
 	}
-	if kind := strings.ToUpper(r.Kind.Word()); kind != out.What {
+	kind := strings.ToUpper(r.Kind.Word())
+	if r.Kind == catalog.Raw {
+		kind = ForeignTable
+	}
+	switch {
+	case kind == out.What:
+	case kind != ForeignTable || out.What != "TABLE":
 		return wrongKind(name, out.What, kind)
+	case n.MissingOk: // A script that drops and declares a table must run over a producer's topic, and leave its records.
+		return missing(codes.UndefinedTable)
+	default:
+		return errs.SQL(codes.WrongObjectType, "%q is a topic without a table", name).WithHint("Use DROP FOREIGN TABLE to delete the topic and all its records.")
 	}
 	if !a.ownedIn(r.Schema, &r.Access) {
 		return notOwner(bind.KindWord(r), r.Name)

@@ -23,7 +23,7 @@ func TestTruncateWhileTheFollowersAreFull(t *testing.T) {
 		defer disk.Fill(t, 40*limit.MiB)()
 	}
 	nodetest.Until(t, "writes to be refused", func() bool { return fixture.Outcome(t, c, "UPDATE t SET id = id") == "53100" })
-	fixture.WantOutcomes(t, c, "TRUNCATE t", "")
+	fixture.WantOutcomes(t, c, "TRUNCATE t", "53100", "ALTER TABLE t SET (keep_topic = false)", "", "TRUNCATE t", "")
 	for _, m := range cluster.Members {
 		nodetest.Eventually(t, m.Connect(t), "SELECT count(*) FROM t", "0")
 	}

@@ -61,6 +61,13 @@ var features = []feature{
 		x.write(createTable, "INSERT INTO @ VALUES (1, '7')", "ALTER TABLE @ ALTER v TYPE int USING v::int", "ALTER TABLE @ ADD w int DEFAULT 3")
 		x.expect("10", "SELECT v + w FROM @")
 	}},
+	{name: "kept topics", run: func(x *trial) {
+		x.write(createTable, "INSERT INTO @ VALUES (1, 'deleted')", "DROP TABLE @", createTable, "INSERT INTO @ VALUES (2, 'kept')",
+			"ALTER TABLE @ SET (keep_topic)", "DROP TABLE @", createTable, "DROP TABLE @", "DROP TABLE IF EXISTS @", createTable)
+		x.await("kept", "SELECT v FROM @")
+		x.write("DROP TABLE @", "DROP FOREIGN TABLE @", createTable)
+		x.expect("0", "SELECT count(*) FROM @")
+	}},
 	{name: "truncate", run: func(x *trial) {
 		x.write(createTable, "INSERT INTO @ VALUES (1, 'a'), (2, 'b')", "CREATE MATERIALIZED VIEW @_count AS SELECT count(*) FROM @",
 			"BEGIN", "TRUNCATE @", "INSERT INTO @ VALUES (2, 'c')", "COMMIT")

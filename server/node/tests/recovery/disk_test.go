@@ -57,7 +57,8 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 				t.Fatal(err)
 			}
 			disk.KeepFull(t, tc.left)
-			fixture.WantOutcomes(t, c, "INSERT INTO small VALUES (1)", "53100", "CREATE TABLE more (id int)", "53100", tc.statement, "")
+			fixture.WantOutcomes(t, c, "INSERT INTO small VALUES (1)", "53100", "CREATE TABLE more (id int)", "53100", "TRUNCATE big CASCADE", "53100",
+				"ALTER TABLE big SET (keep_topic = false); ALTER TABLE child SET (keep_topic = false)", "", tc.statement, "")
 			fixture.WantAnswer(t, s, "", "GET /v1/health", "", 200, `"ready":true`)
 			until(t, "the table's space is free", func() bool { return bytesBelow(s.Data, "tables", "columnar", "log/partitions") < limit.MiB })
 			until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "INSERT INTO small VALUES (1)") == "" })

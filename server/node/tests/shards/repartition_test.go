@@ -95,13 +95,13 @@ func replaceRepartitioned(t *testing.T, w *twins) {
 	if _, snapshots := feeds["replaced"].Rows(); snapshots != 1 {
 		t.Errorf("the subscriber has needed %d snapshots", snapshots)
 	}
-	nodetest.Refused(t, w.conn, "CREATE OR REPLACE MATERIALIZED VIEW replaced AS "+fmt.Sprintf(query, 990), "2BP01")
+	nodetest.Refused(t, w.conn, "CREATE OR REPLACE MATERIALIZED VIEW replaced WITH (shard_key = DEFAULT) AS "+fmt.Sprintf(query, 990), "2BP01")
 	nodetest.Exec(t, w.conn, "DROP PUBLICATION replaced")
-	for i, options := range []string{"WITH (shard_key = 'odd')", "", "WITH (shard_key = 'url')"} {
+	for i, options := range []string{"WITH (shard_key = 'odd')", "", "WITH (shard_key = DEFAULT)", "WITH (shard_key = 'url')"} {
 		w.exec(t, "CREATE OR REPLACE MATERIALIZED VIEW replaced "+options+" AS "+fmt.Sprintf(query, 2), moreClicks(1201+i, 1201+i))
 		w.same(t, "TABLE replaced ORDER BY 1, 2", "SELECT count FROM replaced WHERE odd = 1 AND url = '/1'")
 	}
-	w.exec(t, "ALTER MATERIALIZED VIEW replaced RENAME url TO page", moreClicks(1204, 1210))
+	w.exec(t, "ALTER MATERIALIZED VIEW replaced RENAME url TO page", moreClicks(1205, 1210))
 	w.same(t, "SELECT * FROM replaced WHERE page = '/1' ORDER BY 2", "SELECT reloptions FROM pg_class WHERE relname = 'replaced'")
 }
 

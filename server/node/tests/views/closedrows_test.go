@@ -35,7 +35,7 @@ func TestClosedRowsSurviveDDL(t *testing.T) {
 		{fmt.Sprintf(billed, "", ""), ""},
 		{fmt.Sprintf(billed, "", "WHERE amount > 0"), ""},
 		{fmt.Sprintf(billed, ", count(*)", ""), ""},
-		{"CREATE OR REPLACE MATERIALIZED VIEW billed AS SELECT region, window_start, sum(amount) total, count(*) " +
+		{"CREATE OR REPLACE MATERIALIZED VIEW billed WITH (emit = 'on_change') AS SELECT region, window_start, sum(amount) total, count(*) " +
 			"FROM tumble(sales, at, '1 minute') JOIN regions USING (shop) GROUP BY 1, 2", "55000"},
 		{"ALTER MATERIALIZED VIEW billed RENAME COLUMN total TO due; ALTER MATERIALIZED VIEW billed RENAME COLUMN due TO total", ""},
 		{"CREATE INDEX ON billed (total)", ""},
