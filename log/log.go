@@ -55,6 +55,8 @@ const (
 	ShareTopic = "__share_group_state"
 	// MembersTopic holds the members, generations and assignments of consumer groups.
 	MembersTopic = "__group_members"
+	// RequestsTopic holds the idempotency keys of HTTP requests. Each is appended together with what its request writes.
+	RequestsTopic = "__request_keys"
 	// SchemasTopic holds the schema registry's records in Confluent's format. Clients may write it, so that a registry's topic
 	// can be copied here; they may not delete it, as it says what the records of other topics mean.
 	SchemasTopic = "_schemas"
@@ -64,7 +66,7 @@ const (
 // here. Other names that begin with "__" are ordinary, such as those of Debezium's heartbeats.
 func IsInternalTopic(name string) bool {
 	switch name {
-	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, "__publications", "__partials", "__partials_by_key",
+	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, RequestsTopic, "__publications", "__partials", "__partials_by_key",
 		"__audit", "__query_history", "__commits", "__topics", "__registry", "__transaction_state", "__cluster_metadata":
 		return true
 	}
@@ -105,6 +107,8 @@ type Expect struct {
 type Append struct {
 	Batches []PartitionBatch
 	Expect  []Expect
+	// Own is the number of batches at the end of Batches that the server has added to a client's. Produce lets them write internal topics.
+	Own int
 	// Check, if set, may refuse the append in the step that orders it, while all other appends wait. Each earlier append is then either
 	// durable or among pending, which is in order and must not be kept. Check may read the log, and may be called several times.
 	Check func(pending []Entry) error

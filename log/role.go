@@ -36,7 +36,7 @@ type Member struct {
 const (
 	// LevelChecked releases check the timestamps of produced batches, evict transactional ids, obey broker settings, and store groups.
 	LevelChecked = 2
-	// LevelOwnSettings releases report a broker's own settings apart from the defaults, obey the stream option on_reused_id, repartition
+	// LevelOwnSettings releases report a broker's own settings apart from the defaults, repartition
 	// merged views, and read definitions with catalog.WatermarkSemantics.
 	LevelOwnSettings = 3
 	// LevelExact releases read definitions with catalog.ExactSemantics.

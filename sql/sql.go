@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 )
 
 // Database opens sessions.
@@ -37,6 +38,8 @@ type Options struct {
 	// Waiting is called within Result.Next before a statement waits for further changes, so that the protocol handler can flush its buffered rows.
 	// It may be nil.
 	Waiting func() error
+	// Mark returns a batch that becomes a part of the append of each commit, such as the idempotency key of a request. It may be nil.
+	Mark func() (log.PartitionBatch, error)
 }
 
 // Caller has the settings that apply to a request which opens no session. They come from the defaults of the user's role.

@@ -110,7 +110,7 @@ var impatient = nodetest.NewVariant("impatient", func(c *node.Config) {
 	c.MaxAge, c.HTTPHosts = 3*time.Second, []string{os.Getenv(pagesVariable)}
 })
 
-const createLedger = "CREATE TABLE ledger (account text, id text NOT NULL, amount int) WITH (append_only, key = 'account', event_id = 'id', on_reused_id = 'refuse')"
+const createLedger = "CREATE TABLE ledger (account text, id text NOT NULL, amount int) WITH (append_only, key = 'account', event_id = 'id')"
 
 // The installed clients, and a browser's EventSource, go on after the cluster has been without a leader.
 func TestThroughAFailover(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgwire"
 	"github.com/miracledb/miracledb/sql/txn"
 )
@@ -73,10 +74,28 @@ func Of(err error) Detail {
 // Problem is an error response (RFC 9457), extended by the fields of a PostgreSQL error.
 type Problem struct {
 	huma.ErrorModel
-	Code            string `json:"code,omitempty" doc:"SQLSTATE" example:"42703"`
-	Hint            string `json:"hint,omitempty"`
-	Position        int    `json:"position,omitempty" doc:"1-based character position in the request's sql"`
-	CurrentRevision *int64 `json:"current_revision,omitempty" doc:"of the key whose events are in conflict with an append"`
+	Code            string        `json:"code,omitempty" doc:"SQLSTATE" example:"42703"`
+	Hint            string        `json:"hint,omitempty"`
+	Position        int           `json:"position,omitempty" doc:"1-based character position in the request's sql"`
+	CurrentRevision *int64        `json:"current_revision,omitempty" doc:"of the key whose events are in conflict with an append"`
+	Notices         []QueryNotice `json:"notices,omitempty" doc:"the warnings and notices that preceded the error"`
+}
+
+// QueryNotice is a sql.Notice in an answer.
+type QueryNotice struct {
+	Severity string `json:"severity" example:"NOTICE"`
+	Code     string `json:"code,omitempty"`
+	Message  string `json:"message"`
+	Detail   string `json:"detail,omitempty"`
+	Hint     string `json:"hint,omitempty"`
+}
+
+// Notices converts a session's notices.
+func Notices(list []sql.Notice) (out []QueryNotice) {
+	for _, n := range list {
+		out = append(out, QueryNotice{n.Severity, n.State, n.Message, n.Detail, n.Hint})
+	}
+	return out
 }
 
 func init() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -11,12 +12,14 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/connectors/fault"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -38,7 +41,7 @@ func (k KeyIn) bytes() []byte {
 
 // recordIn has key and value as answers have them: what was read can be appended.
 type recordIn struct {
-	Topic     string `json:"topic" minLength:"1"`
+	Topic     string `json:"topic" minLength:"1" doc:"the name of a table or stream, or of a topic"`
 	Partition *int32 `json:"partition,omitempty" doc:"default: the partition of a sharded stream's shard key, or of the key's last record if expect names the key, else the one that Kafka's clients choose for the key; without a key, the first" minimum:"0"`
 	record.Content
 	Headers   map[string]any `json:"headers,omitempty" doc:"strings by name; a list repeats a header"`
@@ -67,17 +70,17 @@ type appendInput struct {
 type placeOut struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"`
+	Offset    int64  `json:"offset" doc:"-1 if an INSERT or a DELETE has written nothing for the record"`
 	Revision  int64  `json:"revision,omitempty" doc:"of an event of a keyed stream"`
-	Duplicate bool   `json:"duplicate,omitempty" doc:"the stream had the event's id already, with this revision; the offset stays unused unless it is rejected"`
-	Rejected  bool   `json:"rejected,omitempty" doc:"the duplicate has other content than the stored event, and is kept among the stream's rejected records"`
+	Duplicate bool   `json:"duplicate,omitempty" doc:"the stream had the event already, with this revision; the offset stays unused"`
 }
 
 type appendOutput struct {
 	Body struct {
-		Position string     `json:"position" doc:"the append's position in the log, for /v1/wait" example:"1/42"`
-		Time     time.Time  `json:"time"`
-		Records  []placeOut `json:"records" doc:"the location of each record, in the request's order"`
+		Position string              `json:"position" doc:"the append's position in the log, for /v1/wait" example:"1/42"`
+		Time     time.Time           `json:"time"`
+		Records  []placeOut          `json:"records" doc:"the location of each record, in the request's order"`
+		Notices  []fault.QueryNotice `json:"notices,omitempty" doc:"what triggers have raised"`
 	}
 }
 
@@ -91,64 +94,121 @@ type unmetOut struct {
 
 func registerAppend(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "append", Method: http.MethodPost, Path: "/v1/append",
-		Summary: "Append records to topics atomically, with optional conditions", MaxBodyBytes: maxAppend,
-		Description: "The records are one entry of the log. 409: a condition does not hold. current_revision then has the revision of the key, or errors[].value.actual the actual offset."},
+		Summary: "Append records to tables, streams and topics atomically, with optional conditions", MaxBodyBytes: maxAppend,
+		Description: "The records are one entry of the log, and an INSERT for a table or stream. 400: a record does not fit. " +
+			"409: a condition does not hold. current_revision then has the revision of the key, or errors[].value.actual the actual offset."},
 		func(ctx context.Context, in *appendInput) (*appendOutput, error) {
-			a := appending{may: func(name string) (log.Topic, error) { return o.topic(ctx, name, access.Write) }, log: o.Log, catalog: o.Catalog.Current(),
-				topics: map[string]log.Topic{}, names: map[log.TopicID]string{}, batch: map[log.Partition]int{}, counts: map[log.Partition]int{}, codecs: map[log.TopicID]*ingest.Codec{},
-				lastEvent: map[log.TopicID]log.Partition{}}
-			out, err := a.run(ctx, in)
-			if err != nil {
-				return nil, a.failure(err)
+			for attempt := 1; ; attempt++ {
+				a := appending{log: o.Log}
+				out, err := a.run(ctx, &o, in)
+				if err == nil {
+					return out, nil
+				}
+				if attempt == maxAppendAttempts || !lostRace(err) {
+					return nil, a.failure(err)
+				}
 			}
-			return out, nil
 		})
 }
 
-// appending makes one append of a request.
-type appending struct {
-	log       Log
-	catalog   *catalog.Snapshot
-	homes     map[topicKey]int32                   // see locate
-	may       func(name string) (log.Topic, error) // finds a topic that may be written
-	topics    map[string]log.Topic
-	names     map[log.TopicID]string
-	batch     map[log.Partition]int         // index of the partition's last batch
-	counts    map[log.Partition]int         // of the partition's records
-	lastEvent map[log.TopicID]log.Partition // of keyed streams
-	codecs    map[log.TopicID]*ingest.Codec // of sharded streams
-	order     []log.Partition
-	builders  []*record.Builder
+// maxAppendAttempts bounds how often an append runs that loses races with other writers.
+const maxAppendAttempts = 10
+
+// lostRace reports whether an append was rolled back in favor of another writer. Its client has read nothing that a new attempt would outdate.
+func lostRace(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && (e.State == codes.SerializationFailure || e.State == codes.DeadlockDetected)
 }
 
-func (a *appending) run(ctx context.Context, in *appendInput) (*appendOutput, error) {
+// appending is one attempt to append the records of a request.
+type appending struct {
+	*session.Append
+	log     Log
+	catalog *catalog.Snapshot
+	arrived time.Time
+	homes   map[topicKey]int32 // see locate
+	names   []string           // of the request's topics
+	records []placedRecord
+	notices []fault.QueryNotice
+}
+
+// placedRecord is a record of a request with its partition.
+type placedRecord struct {
+	record.Record
+	name      string
+	target    *session.Target
+	partition int32
+	// pinned says that the request or a condition has chosen the partition.
+	pinned bool
+	// The record is number index of batch number batch, once batches has added it.
+	batch int
+	index int64
+}
+
+// namesOf returns the topics of a request, each once.
+func namesOf(in *appendInput) []string {
+	names := map[string]bool{}
+	for i := range in.Body.Records {
+		names[in.Body.Records[i].Topic] = true
+	}
+	for i := range in.Body.Expect {
+		names[in.Body.Expect[i].Topic] = true
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+func (a *appending) run(ctx context.Context, o *Options, in *appendInput) (_ *appendOutput, err error) {
+	a.names = namesOf(in)
+	if a.Append, err = o.BeginAppend(ctx, sessionOf(ctx, "http"), a.names); err != nil {
+		return nil, err
+	}
+	defer a.Close()
+	a.catalog, a.arrived = o.Catalog.Current(), time.Now()
 	if err := a.locate(ctx, in.Body.Expect); err != nil {
 		return nil, err
 	}
-	out := &appendOutput{}
-	out.Body.Records = make([]placeOut, 0, len(in.Body.Records))
+	a.records = make([]placedRecord, len(in.Body.Records))
 	for i := range in.Body.Records {
-		place, err := a.add(&in.Body.Records[i])
-		if err != nil {
+		if err := a.place(&a.records[i], &in.Body.Records[i]); err != nil {
 			return nil, within("records", i, err)
 		}
-		out.Body.Records = append(out.Body.Records, place)
 	}
-	receipts := ingest.Receipts{}
-	app := log.Append{Attachment: receipts}
-	for i, p := range a.order {
-		data, err := a.builders[i].Build()
-		if err != nil {
-			return nil, err
-		}
-		app.Batches = append(app.Batches, log.PartitionBatch{Partition: p, Batch: data})
-	}
+	var expect []log.Expect
 	for i := range in.Body.Expect {
 		e, err := a.expect(&in.Body.Expect[i])
 		if err != nil {
 			return nil, within("expect", i, err)
 		}
-		app.Expect = append(app.Expect, e)
+		expect = append(expect, e)
+	}
+	write := a.produce
+	if a.NeedsStatements {
+		write = a.insert
+	}
+	out, err := write(ctx, expect)
+	if a.notices = fault.Notices(a.Notices()); err == nil {
+		out.Body.Notices = a.notices
+	}
+	return out, err
+}
+
+// produce appends the records as they are.
+func (a *appending) produce(ctx context.Context, expect []log.Expect) (_ *appendOutput, err error) {
+	var all batches
+	for i := range a.records {
+		all.add(&a.records[i])
+	}
+	receipts := ingest.Receipts{}
+	app := log.Append{Expect: expect, Attachment: receipts}
+	if app.Batches, err = all.build(); err != nil {
+		return nil, err
+	}
+	if mark := markOf(ctx); mark != nil {
+		key, err := mark()
+		if err != nil {
+			return nil, err
+		}
+		app.Batches, app.Own = append(app.Batches, key), 1
 	}
 	ticket, err := a.log.Produce(ctx, app)
 	if err == nil {
@@ -157,21 +217,26 @@ func (a *appending) run(ctx context.Context, in *appendInput) (*appendOutput, er
 	if err != nil {
 		return nil, err
 	}
-	out.Body.Position, out.Body.Time = ticket.Position.String(), ticket.Time
-	first := map[log.Partition]int64{}
-	for i, p := range slices.Backward(a.order) {
-		first[p] = ticket.Offsets[i]
-	}
-	for i := range out.Body.Records {
-		r := &out.Body.Records[i]
-		p := log.Partition{Topic: a.topics[r.Topic].ID, Index: r.Partition}
-		if events := receipts[p]; events != nil {
-			receipt := events[r.Offset]
-			r.Revision, r.Duplicate, r.Rejected = receipt.Revision, receipt.Duplicate, receipt.Rejected
+	out := a.newOutput(&ticket.Appended)
+	for i := range a.records {
+		r, place := &a.records[i], &out.Body.Records[i]
+		place.Offset = ticket.Offsets[r.batch] + r.index
+		if p := all.partitions[r.batch]; len(receipts[p]) > 0 {
+			place.Revision, place.Duplicate = receipts[p][0].Revision, receipts[p][0].Duplicate
+			receipts[p] = receipts[p][1:]
 		}
-		r.Offset += first[p]
 	}
 	return out, nil
+}
+
+// newOutput returns the answer to an append, without offsets and revisions.
+func (a *appending) newOutput(at *log.Appended) *appendOutput {
+	out := &appendOutput{}
+	out.Body.Position, out.Body.Time, out.Body.Records = at.Position.String(), at.Time, make([]placeOut, len(a.records))
+	for i := range a.records {
+		out.Body.Records[i] = placeOut{Topic: a.records[i].name, Partition: a.records[i].partition}
+	}
+	return out
 }
 
 // outcomeGrace is how long an append is still waited for when its request was ended. It outlasts a change of leader.
@@ -195,69 +260,31 @@ func within(list string, i int, err error) error {
 	out := errs.New(errs.KindOf(err), "%s[%d]: %w", list, i, err)
 	var e *errs.Error
 	if errors.As(err, &e) {
-		out.State, out.Hint = e.State, e.Hint
+		out.State, out.Detail, out.Hint = e.State, e.Detail, e.Hint
 	}
 	return out
 }
 
-// add puts a record into its partition's batch; the offset that it returns counts from the partition's first record in the append.
-func (a *appending) add(r *recordIn) (placeOut, error) {
-	key, value := r.Bytes()
-	p, err := a.partition(r.Topic, r.Partition, key)
-	if err != nil {
-		return placeOut{}, err
-	}
-	if r.Partition == nil {
-		p.Index = a.routed(p, record.Record{Key: key, Value: value})
-	}
-	i, known := a.batch[p]
-	if rel, ok := a.catalog.ByTopic(p.Topic); ok && rel.Events != nil { // batches take effect in their order: see ingest.Encoder.EventsInOrder
-		known = a.lastEvent[p.Topic] == p
-		a.lastEvent[p.Topic] = p
-	}
-	if !known {
-		i = len(a.order)
-		a.batch[p], a.order, a.builders = i, append(a.order, p), append(a.builders, &record.Builder{})
-	}
+// place makes a record of a request's element, and chooses its partition.
+func (a *appending) place(out *placedRecord, r *recordIn) (err error) {
+	out.name, out.target = r.Topic, a.Target(r.Topic)
+	out.Key, out.Value = r.Bytes()
 	at := r.Timestamp
-	if at.IsZero() {
-		at = time.Now()
-	}
 	const after = "message.timestamp.after.max.ms"
-	if t := a.topics[r.Topic]; time.Until(at).Milliseconds() > t.Number(after) { // retention would keep everything behind it
-		return placeOut{}, errs.New(errs.Invalid, "timestamp %s is further ahead than topic %s allows: %s", at.Format(time.RFC3339), r.Topic, after)
+	if at.IsZero() {
+		at = a.arrived
+	} else if at.Sub(a.arrived).Milliseconds() > out.target.Topic.Number(after) { // retention would keep everything behind it
+		return errs.New(errs.Invalid, "timestamp %s is further ahead than topic %s allows: %s", at.Format(time.RFC3339), r.Topic, after)
 	}
-	headers, err := a.headersOf(r)
-	if err != nil {
-		return placeOut{}, err
+	out.Timestamp = at.UnixMilli()
+	if out.Headers, err = headersOf(r, out.target.Relation); err != nil {
+		return err
 	}
-	a.builders[i].Add(at.UnixMilli(), key, value, headers...)
-	a.counts[p]++
-	return placeOut{Topic: r.Topic, Partition: p.Index, Offset: int64(a.counts[p] - 1)}, nil
-}
-
-// routed returns the partition of a record's key column if the topic is a sharded or keyed stream's, and otherwise p's.
-func (a *appending) routed(p log.Partition, r record.Record) int32 {
-	rel, ok := a.catalog.ByTopic(p.Topic)
-	if !ok || !rel.PlacedByKey() && rel.Events == nil {
-		return p.Index
+	if out.partition, out.pinned, err = a.partition(out.target, r.Partition, out.Key); err != nil {
+		return err
 	}
-	if a.codecs[p.Topic] == nil {
-		codec, err := ingest.New(rel, nil, nil)
-		if err != nil {
-			return p.Index // its records are rejected
-		}
-		a.codecs[p.Topic] = codec
-	}
-	if rel.Events != nil {
-		if index, ok := a.codecs[p.Topic].PartitionOfEvent(r, a.topics[a.names[p.Topic]].Partitions); ok {
-			return index
-		}
-	}
-	if index, ok := a.codecs[p.Topic].Route(r); ok {
-		return index
-	}
-	return p.Index
+	out.partition, err = a.Judge(out.target, out.Record, out.partition, r.Partition == nil)
+	return err
 }
 
 func (a *appending) expect(e *expectIn) (log.Expect, error) {
@@ -268,10 +295,12 @@ func (a *appending) expect(e *expectIn) (log.Expect, error) {
 	case (out.Key == nil) != (e.LastOffset == nil):
 		return out, errs.New(errs.Invalid, "key and last_offset must be given together")
 	}
-	var err error
-	if out.Partition, err = a.partition(e.Topic, e.Partition, out.Key); err != nil {
+	t := a.Target(e.Topic)
+	index, _, err := a.partition(t, e.Partition, out.Key)
+	if err != nil {
 		return out, err
 	}
+	out.Partition = log.Partition{Topic: t.Topic.ID, Index: index}
 	if e.NextOffset != nil {
 		out.NextOffset = *e.NextOffset
 	}
@@ -281,25 +310,19 @@ func (a *appending) expect(e *expectIn) (log.Expect, error) {
 	return out, nil
 }
 
-func (a *appending) partition(topic string, index *int32, key []byte) (log.Partition, error) {
-	t, known := a.topics[topic]
-	if !known {
-		var err error
-		if t, err = a.may(topic); err != nil {
-			return log.Partition{}, err
-		}
-		a.topics[topic], a.names[t.ID] = t, topic
+// partition returns the partition that is stated, or else that of a key. pinned is false if the key's hash has chosen it, as it does for SQL.
+func (a *appending) partition(t *session.Target, stated *int32, key []byte) (_ int32, pinned bool, _ error) {
+	switch home, found := a.homes[topicKey{t.Topic.ID, string(key)}]; {
+	case stated != nil && *stated >= t.Topic.Partitions:
+		return 0, false, errs.New(errs.NotFound, "topic %s has no partition %d", t.Topic.Name, *stated)
+	case stated != nil:
+		return *stated, true, nil
+	case key == nil:
+		return 0, false, nil
+	case found:
+		return home, true, nil
 	}
-	if home, found := a.homes[topicKey{topic, string(key)}]; found && index == nil && key != nil {
-		return log.Partition{Topic: t.ID, Index: home}, nil
-	}
-	if index == nil {
-		return log.Partition{Topic: t.ID, Index: partitionOf(a.catalog, &t, key)}, nil
-	}
-	if *index >= t.Partitions {
-		return log.Partition{}, errs.New(errs.NotFound, "topic %s has no partition %d", topic, *index)
-	}
-	return log.Partition{Topic: t.ID, Index: *index}, nil
+	return partitionOf(a.catalog, &t.Topic, key), false, nil
 }
 
 // partitionOf is where SQL puts a key.
@@ -317,7 +340,7 @@ func partitionOf(snap *catalog.Snapshot, t *log.Topic, key []byte) int32 {
 func (o *Options) topic(ctx context.Context, name string, op access.Operation) (log.Topic, error) {
 	if err := o.May(caller(ctx), op, name); err != nil {
 		if rel := o.Guard.RelationOf(name); rel != nil && rel.Security.Enabled && errs.Is(err, errs.Denied) && o.Guard.Sees(caller(ctx), rel) {
-			err = errs.SQL(codes.InsufficientPrivilege, "%v", err).WithHint("Its relation has row security, which applies only to SQL: use INSERT or SELECT.")
+			err = errs.SQL(codes.InsufficientPrivilege, "%v", err).WithHint("Its relation has row security, which applies only to SQL: use SELECT.")
 		}
 		return log.Topic{}, err
 	}
@@ -332,7 +355,9 @@ func (o *Options) topic(ctx context.Context, name string, op access.Operation) (
 func (a *appending) failure(err error) error {
 	var unmet *log.ExpectationError
 	if !errors.As(err, &unmet) {
-		return eventFailure(err)
+		p := eventFailure(err)
+		p.Notices = a.notices
+		return p
 	}
 	var details []error
 	for _, u := range unmet.Unmet {
@@ -340,8 +365,9 @@ func (a *appending) failure(err error) error {
 		if u.Record >= 0 {
 			location = "records" // by a header of one
 		}
+		named := slices.IndexFunc(a.names, func(name string) bool { return a.Target(name).Topic.ID == u.Expect.Partition.Topic })
 		details = append(details, &huma.ErrorDetail{Message: u.String(), Location: location,
-			Value: unmetOut{a.names[u.Expect.Partition.Topic], actualPartition(&u), u.Expect.Key, u.Actual}})
+			Value: unmetOut{a.names[max(named, 0)], actualPartition(&u), u.Expect.Key, u.Actual}})
 	}
 	return huma.NewError(http.StatusConflict, log.ErrExpectation.Error(), details...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // boundary is an ingest.Boundary in a request.
@@ -37,13 +38,15 @@ func (n *bigint) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(bytes.Trim(text, `"`), (*int64)(n))
 }
 
-// headersOf returns the headers of a record, with its conditions as a Kafka producer would send them.
-func (a *appending) headersOf(r *recordIn) ([]record.Header, error) {
-	headers, err := record.ParseHeaders(r.Headers)
+// headersOf returns the headers of a record, with its conditions as a Kafka producer would send them. rel may be nil.
+func headersOf(r *recordIn, rel *catalog.Relation) (headers []record.Header, err error) {
+	if len(r.Headers) > 0 {
+		headers, err = record.ParseHeaders(r.Headers)
+	}
 	if err != nil || r.ExpectedRevision == nil && len(r.ExpectNoEvents) == 0 {
 		return headers, err
 	}
-	if rel, ok := a.catalog.ByTopic(a.topics[r.Topic].ID); !ok || rel.Events == nil {
+	if rel == nil || rel.Events == nil {
 		return nil, errs.New(errs.Invalid, "expected_revision and expect_no_events need a keyed stream, and topic %s belongs to none", r.Topic)
 	}
 	if r.ExpectedRevision != nil {
@@ -57,13 +60,11 @@ func (a *appending) headersOf(r *recordIn) ([]record.Header, error) {
 }
 
 // eventFailure is failure with the current revision of a key among the errors too, where those of other conditions have their actual values.
-func eventFailure(err error) error {
-	current, stale := errors.AsType[txn.StaleRevision](err)
-	if !stale {
-		return failure(err)
-	}
+func eventFailure(err error) *fault.Problem {
 	p := fault.New(err)
-	actual := &huma.ErrorDetail{Message: current.Error(), Location: "records", Value: map[string]int64{"actual": int64(current)}}
-	p.Errors = slices.Insert(p.Errors, 0, actual)
+	if current, stale := errors.AsType[txn.StaleRevision](err); stale {
+		actual := &huma.ErrorDetail{Message: current.Error(), Location: "records", Value: map[string]int64{"actual": int64(current)}}
+		p.Errors = slices.Insert(p.Errors, 0, actual)
+	}
 	return p
 }

@@ -3,12 +3,17 @@ package http
 import (
 	"context"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 )
 
 // topicKey is a key of a topic.
-type topicKey struct{ topic, key string }
+type topicKey struct {
+	topic log.TopicID
+	key   string
+}
 
 // locate finds the partitions that have the last records of the keys with a condition. New records of such a key go there by default, whichever
 // partitioner chose it: the key's records stay in order, and its offsets keep rising.
@@ -16,18 +21,19 @@ func (a *appending) locate(ctx context.Context, expect []expectIn) error {
 	a.homes = map[topicKey]int32{}
 	for i := range expect {
 		e := &expect[i]
-		if e.LastOffset == nil || *e.LastOffset < 0 || e.bytes() == nil {
+		t := a.Target(e.Topic)
+		if t.Secured { // an offset tells of rows that the policies hide
+			return within("expect", i, errs.SQL(codes.InsufficientPrivilege, "permission denied for topic %s: its relation has row security", t.Topic.Name))
+		}
+		if e.LastOffset == nil || *e.LastOffset < 0 || e.bytes() == nil || t.Topic.Partitions == 1 {
 			continue
 		}
-		p, err := a.partition(e.Topic, nil, e.bytes())
-		if err == nil && a.topics[e.Topic].Partitions > 1 {
-			p.Index, err = a.log.KeyPartition(ctx, p.Topic, e.bytes())
-		}
+		home, err := a.log.KeyPartition(ctx, t.Topic.ID, e.bytes())
 		if err != nil {
-			return errs.New(errs.KindOf(err), "expect[%d]: %w", i, err)
+			return within("expect", i, err)
 		}
-		if p.Index >= 0 {
-			a.homes[topicKey{e.Topic, string(e.bytes())}] = p.Index
+		if home >= 0 {
+			a.homes[topicKey{t.Topic.ID, string(e.bytes())}] = home
 		}
 	}
 	return nil

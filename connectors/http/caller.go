@@ -19,7 +19,8 @@ func caller(ctx context.Context) string { return cmp.Or(access.RoleOf(ctx), "mir
 // sessionOf describes the session of a request.
 func sessionOf(ctx context.Context, application string) sql.Options {
 	client := access.ClientOf(ctx)
-	return sql.Options{User: caller(ctx), Claims: identity.ClaimsOf(ctx), Remote: client.Remote(), TLS: client.TLS, Settings: map[string]string{"application_name": application}}
+	return sql.Options{User: caller(ctx), Claims: identity.ClaimsOf(ctx), Remote: client.Remote(), TLS: client.TLS, Mark: markOf(ctx),
+		Settings: map[string]string{"application_name": application}}
 }
 
 // Viewer decides what a status report shows the role that asks for it.

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -31,6 +32,10 @@ type Options struct {
 	// May fails unless a user may do something with a topic, or with all of them ("").
 	May      func(role string, op access.Operation, topic string) error
 	Versions *views.Latest[*version.Version]
+	// BeginAppend resolves and locks what an append names.
+	BeginAppend func(ctx context.Context, o sql.Options, names []string) (*session.Append, error)
+	// CreateTopic creates a topic of the server's own.
+	CreateTopic func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
 	// Size is about how many rows and bytes a relation has.
 	Size func(*catalog.Relation) (rows, bytes int64)
 	// Flow reports the activity of a materialized view. ok is false when the view is not running.
@@ -86,7 +91,7 @@ func New(o Options) http.Handler {
 			http.Error(w, "recovering", http.StatusServiceUnavailable)
 		}
 	})
-	return newOnce(mux)
+	return newOnce(mux, &o)
 }
 
 // declare puts the routes on mux that are declared with huma.

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
@@ -104,6 +105,36 @@ func TestOpenAPIFromRoutes(t *testing.T) {
 		for method := range methods {
 			if status, answer := do(t, s, strings.ToUpper(method), path, "{}"); status == 405 || status == 404 && !strings.Contains(answer, `"detail"`) {
 				t.Errorf("%s %s is documented and answers %d", method, path, status)
+			}
+		}
+	}
+}
+
+func TestOpenTransactionFailsItsRequest(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (n int)")
+	for _, text := range []string{"BEGIN; INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (1); BEGIN", "BEGIN; INSERT INTO t VALUES (2); COMMIT AND CHAIN"} {
+		if status, answer := do(t, s, "POST", "/v1/query", `{"sql": "`+text+`"}`); status != 400 || !strings.Contains(answer, "25000") {
+			t.Errorf("%s: %d %s", text, status, answer)
+		}
+	}
+	nodetest.Expect(t, s.Connect(t), "TABLE t", "2")
+}
+
+func TestAnswersHaveNotices(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (n int) WITH (triggers = 'sql_only')",
+		"CREATE FUNCTION late() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE WARNING 'at the commit'; RETURN NULL; END$$",
+		"CREATE CONSTRAINT TRIGGER late AFTER INSERT ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION late()")
+	for text, want := range map[string]string{
+		"DROP TABLE IF EXISTS absent; SELECT 1":                     `"notices":[{"severity":"NOTICE"`,
+		"INSERT INTO t VALUES (1)":                                  `"message":"at the commit"`,
+		"DO $$BEGIN RAISE WARNING 'before it'; RAISE 'stop'; END$$": `"message":"before it"`,
+	} {
+		for _, accept := range []string{"application/json", "application/x-ndjson"} {
+			_, answer := fixture.Ask(s.HTTP, "POST", "/v1/query", `{"sql": "`+text+`"}`, "Accept", accept)
+			if !strings.Contains(answer, want) && (accept == "application/json" || !strings.Contains(answer, `{"notice":{"severity":"NOTICE"`)) {
+				t.Errorf("%s as %s: %s", text, accept, answer)
 			}
 		}
 	}

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"container/list"
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -16,12 +18,14 @@ import (
 	"github.com/miracledb/miracledb/connectors/fault"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
 )
 
 const (
 	keyHeader = "Idempotency-Key"
 	// keysLast is how long the key of a finished request is remembered, and maxKeys how many are. Each takes about 300 bytes.
+	// The key of a write lasts longer: see requestkeys.go.
 	keysLast = 5 * time.Minute
 	maxKeys  = 100_000
 	// maxKeptAnswer bounds one answer that is kept for a repeat, and maxKeptAnswers all of them. The key outlasts its answer.
@@ -31,15 +35,21 @@ const (
 
 // Repeatable is the part of a request that lets it be sent twice. It is exported because huma looks into such embedded structs only.
 type Repeatable struct {
-	IdempotencyKey string `header:"Idempotency-Key" maxLength:"200" doc:"unique for each request: a repeat within five minutes gets the first answer, and is not run again"`
+	IdempotencyKey string `header:"Idempotency-Key" maxLength:"200" doc:"unique for each request: a repeat is not run again. It gets the first answer, or 08007 if that is not kept"`
 }
 
 // once answers a repeated request without running it again. A browser repeats any request whose connection breaks before the answer.
 type once struct {
-	next http.Handler
-	mu   struct {
+	next        http.Handler
+	log         log.Log
+	createTopic func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
+	// loaded is the partition of the stored keys, once they are in written. loading admits one request at a time to read them.
+	loaded  atomic.Pointer[log.Partition]
+	loading chan struct{}
+	mu      struct {
 		sync.Mutex
-		byKey map[[sha256.Size]byte]*served
+		written writtenKeys
+		byKey   map[requestKey]*served
 		// finished has the finished requests, oldest first, and answered those that still have their answers, which take answerBytes.
 		finished, answered list.List
 		answerBytes        int
@@ -48,17 +58,18 @@ type once struct {
 
 // served is a request that has a key. The fields after done may be read once that is closed, and body only under the mutex.
 type served struct {
-	key, request [sha256.Size]byte
-	done         chan struct{}
-	at           time.Time
-	status       int
-	contentType  string
-	body         []byte // nil: it is not kept
+	key         requestKey
+	request     bodyHash
+	done        chan struct{}
+	at          time.Time
+	status      int
+	contentType string
+	body        []byte // nil: it is not kept
 }
 
-func newOnce(next http.Handler) *once {
-	o := &once{next: next}
-	o.mu.byKey = map[[sha256.Size]byte]*served{}
+func newOnce(next http.Handler, api *Options) *once {
+	o := &once{next: next, log: api.Log, createTopic: api.CreateTopic, loading: make(chan struct{}, 1)}
+	o.mu.byKey, o.mu.written.bodies = map[requestKey]*served{}, map[requestKey]bodyHash{}
 	return o
 }
 
@@ -75,13 +86,15 @@ func (o *once) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
-	s := &served{done: make(chan struct{}), request: sha256.Sum256(body)}
-	s.key = sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", caller(ctx), auth.TokenSubject(identity.ClaimsOf(ctx)), r.URL.Path, key))
+	ofBody := sha256.Sum256(body)
+	ofKey := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", caller(ctx), auth.TokenSubject(identity.ClaimsOf(ctx)), r.URL.Path, key))
+	s := &served{done: make(chan struct{}), key: requestKey(ofKey[:]), request: bodyHash(ofBody[:])}
+	partition, loadErr := o.load(ctx)
 	switch first := o.begin(s); {
 	case first == s:
 		answer := &keptAnswer{ResponseWriter: w, body: []byte{}}
 		defer o.finish(s, answer)
-		o.next.ServeHTTP(answer, r)
+		o.next.ServeHTTP(answer, r.WithContext(context.WithValue(ctx, markKey{}, o.newMark(s, partition, loadErr))))
 		answer.complete = true
 	case first.request != s.request:
 		fault.Write(w, errs.SQL(codes.InvalidParameterValue, "another request has had the same %s", keyHeader).WithHint("Give each request a new key."))
@@ -102,6 +115,11 @@ func (o *once) begin(s *served) *served {
 	o.forgetLocked()
 	if first := o.mu.byKey[s.key]; first != nil {
 		return first
+	}
+	if body, wrote := o.mu.written.bodies[s.key]; wrote {
+		unanswered := &served{key: s.key, request: body, done: s.done}
+		close(unanswered.done)
+		return unanswered
 	}
 	o.mu.byKey[s.key] = s
 	return s

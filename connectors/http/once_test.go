@@ -1,6 +1,7 @@
 package http_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"sync"
@@ -75,4 +76,51 @@ func TestStatementsShareTheParameters(t *testing.T) {
 		}
 	}
 	nodetest.Expect(t, s.Connect(t), "SELECT count(*) FROM t", "0")
+}
+
+func TestKeysOfWritesOutlastARestart(t *testing.T) {
+	s := nodetest.Start(t)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (n int)", "CREATE TABLE e (n int) WITH (append_only)", "CREATE TABLE drawn (n serial)")
+	writes := [][2]string{{"/v1/query", `{"sql": "INSERT INTO t VALUES (1)"}`}, {"/v1/query", `{"sql": "INSERT INTO t VALUES (1); COMMIT; SELECT 1 / 0"}`},
+		{"/v1/query", `{"sql": "CREATE TABLE made (n int)"}`}, {"/v1/append", `{"records": [{"topic": "t", "value": {"n": 1}}]}`},
+		{"/v1/append", `{"records": [{"topic": "e", "value": {"n": 1}}]}`}, {"/v1/append", `{"records": [{"topic": "drawn", "value": {}}]}`}}
+	for i, w := range writes {
+		fixture.Ask(s.HTTP, "POST", w[0], w[1], "Idempotency-Key", fmt.Sprint(i))
+	}
+	fixture.MustAsk(t, s.HTTP, "POST", "/v1/query", `{"sql": "SELECT 1"}`, "Idempotency-Key", "read")
+	s.Stop(t)
+	s = nodetest.StartOn(t, s.Data)
+	for i, w := range writes {
+		if status, answer := fixture.Ask(s.HTTP, "POST", w[0], w[1], "Idempotency-Key", fmt.Sprint(i)); status != 409 || !strings.Contains(answer, "08007") {
+			t.Errorf("the repeat of %s: %d %s", w[1], status, answer)
+		}
+	}
+	if _, answer := fixture.Ask(s.HTTP, "POST", "/v1/query", `{"sql": "SELECT 2"}`, "Idempotency-Key", "0"); !strings.Contains(answer, "22023") {
+		t.Errorf("another request under a key: %s", answer)
+	}
+	fixture.MustAsk(t, s.HTTP, "POST", "/v1/query", `{"sql": "SELECT 1"}`, "Idempotency-Key", "read")
+	c := s.Connect(t)
+	nodetest.Expect(t, c, "SELECT count(*), (TABLE e), (TABLE drawn) FROM t", "3|1|1")
+	fixture.WantAnswer(t, s, "", "POST /v1/append", `{"records": [{"topic": "__request_keys", "value": "x"}]}`, 403, "internal")
+
+	// The key is no part of what an undo must reverse.
+	var appended struct{ Position string }
+	fixture.MustSucceed(t, json.Unmarshal([]byte(fixture.MustAsk(t, s.HTTP, "POST", writes[3][0], writes[3][1], "Idempotency-Key", "undone")), &appended))
+	if answer := fixture.MustAsk(t, s.HTTP, "POST", "/v1/query", `{"sql": "SELECT undo_transaction('`+appended.Position+`')"}`); strings.Contains(answer, "__request_keys") {
+		t.Errorf("the undo: %s", answer)
+	}
+	nodetest.Eventually(t, c, "SELECT count(*) FROM t", "3")
+}
+
+func TestKeysOfWritesOutlastAFailover(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nodetest.ClusterOptions{Voters: 3})
+	nodetest.Exec(t, cluster.Connect(t), "CREATE TABLE t (n int)")
+	const insert = `{"sql": "INSERT INTO t VALUES (1)"}`
+	leader := cluster.Leader(t)
+	fixture.MustAsk(t, cluster.Others(leader)[0].HTTP, "POST", "/v1/query", insert, "Idempotency-Key", "k")
+	leader.Kill()
+	if status, answer := fixture.Ask(cluster.Leader(t).HTTP, "POST", "/v1/query", insert, "Idempotency-Key", "k"); status != 409 || !strings.Contains(answer, "08007") {
+		t.Errorf("the repeat: %d %s", status, answer)
+	}
+	nodetest.Expect(t, cluster.Connect(t), "SELECT count(*) FROM t", "1")
 }

@@ -29,6 +29,8 @@ const (
 	maxRows     = 100_000
 	// maxAnswer bounds the bytes of the rows of an answer in one piece.
 	maxAnswer = 64 << 20
+	// maxNotices bounds the bytes of its notices.
+	maxNotices = 4 << 20
 	// ndjson is the type of answers that are JSON values, one a line.
 	ndjson = "application/x-ndjson"
 )
@@ -73,7 +75,8 @@ type answer struct {
 }
 
 type answers struct {
-	Results []answer `json:"results" doc:"one per statement"`
+	Results []answer            `json:"results" doc:"one per statement"`
+	Notices []fault.QueryNotice `json:"notices,omitempty" doc:"the warnings and notices of all statements, in order"`
 }
 
 func registerQuery(api huma.API, o Options) {
@@ -98,9 +101,11 @@ func registerQuery(api huma.API, o Options) {
 				c.most = defaultRows
 			}
 			if err := r.run(ctx, &in.Body, c); err != nil {
-				return nil, failure(err)
+				p := fault.New(err)
+				p.Notices = c.raised
+				return nil, p
 			}
-			b, err := json.Marshal(answers{c.answers})
+			b, err := json.Marshal(answers{c.answers, c.raised})
 			if err != nil {
 				return nil, failure(err)
 			}
@@ -153,6 +158,7 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 	if err == nil {
 		err = runStatements(ctx, s, in, to)
 	}
+	to.notices(s.Notices()) // those of the commit, or of a statement that has failed
 	err = errors.Join(err, s.Close())
 	if !leftToLeader(ctx, err, redefined) && !in.Unnoted && o.Claims == "" && !strings.Contains(strings.ToLower(in.SQL), "erase_key") {
 		e := &historyEntry{SQL: in.SQL, At: began.UTC(), Ms: float64(time.Since(began).Microseconds()) / 1000, Rows: to.count()}
@@ -216,8 +222,8 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 		to.notices(s.Notices())
 	}
 	if s.Status() != sql.Idle {
-		to.notices([]sql.Notice{{Severity: "WARNING", State: string(codes.ActiveSQLTransaction),
-			Message: "the transaction was rolled back because its request ended", Hint: "Send BEGIN, the statements and COMMIT together."}})
+		return errs.SQL(codes.InvalidTransactionState, "the request has left a transaction open, which was rolled back").
+			WithHint("Send BEGIN, the statements and COMMIT in one request.")
 	}
 	return s.Sync(ctx)
 }
@@ -234,12 +240,25 @@ func columnsOf(r sql.Result) ([]column, *row.Schema) {
 
 // collector keeps results for an answer in one piece.
 type collector struct {
-	answers []answer
-	most    int // rows of a statement
-	size    int
+	answers           []answer
+	raised            []fault.QueryNotice
+	most              int // rows of a statement
+	size, noticeBytes int
 }
 
-func (c *collector) notices([]sql.Notice) {}
+// notices keeps what fits into the answer.
+func (c *collector) notices(list []sql.Notice) {
+	for _, n := range fault.Notices(list) {
+		if c.noticeBytes > maxNotices {
+			return
+		}
+		const besideTexts = 64
+		if c.noticeBytes += besideTexts + len(n.Message) + len(n.Detail) + len(n.Hint); c.noticeBytes > maxNotices {
+			n = fault.QueryNotice{Severity: "WARNING", Code: string(codes.Warning), Message: "further notices are left out", Hint: "Request " + ndjson + " to get all."}
+		}
+		c.raised = append(c.raised, n)
+	}
+}
 
 func (c *collector) flush() error { return nil }
 

@@ -18,19 +18,11 @@ import (
 
 // queryLine is one line of a streaming answer: one of its fields is there.
 type queryLine struct {
-	Columns *[]column     `json:"columns,omitempty" doc:"a statement's result begins"`
-	Rows    [][]any       `json:"rows,omitempty" doc:"some of its rows, values in the columns' order; int8 and numeric are strings"`
-	Notice  *queryNotice  `json:"notice,omitempty"`
-	Stats   *queryStats   `json:"stats,omitempty" doc:"the statement has ended"`
-	Error   *fault.Detail `json:"error,omitempty" doc:"the request has failed: nothing follows, and what its statements wrote is undone"`
-}
-
-type queryNotice struct {
-	Severity string `json:"severity" example:"NOTICE"`
-	Code     string `json:"code,omitempty"`
-	Message  string `json:"message"`
-	Detail   string `json:"detail,omitempty"`
-	Hint     string `json:"hint,omitempty"`
+	Columns *[]column          `json:"columns,omitempty" doc:"a statement's result begins"`
+	Rows    [][]any            `json:"rows,omitempty" doc:"some of its rows, values in the columns' order; int8 and numeric are strings"`
+	Notice  *fault.QueryNotice `json:"notice,omitempty"`
+	Stats   *queryStats        `json:"stats,omitempty" doc:"the statement has ended"`
+	Error   *fault.Detail      `json:"error,omitempty" doc:"the request has failed: nothing follows, and what its statements wrote is undone"`
 }
 
 type queryStats struct {
@@ -99,8 +91,8 @@ func (l *lines) flush() error {
 func (l *lines) count() int { return l.rows }
 
 func (l *lines) notices(list []sql.Notice) {
-	for _, n := range list {
-		l.line(queryLine{Notice: &queryNotice{n.Severity, n.State, n.Message, n.Detail, n.Hint}})
+	for _, n := range fault.Notices(list) {
+		l.line(queryLine{Notice: &n})
 	}
 }
 

@@ -92,7 +92,7 @@ SELECT 1 1 false
 BEGIN 0 false
 {"columns":[]}
 DELETE 2 0 false
-{"notice":{"severity":"WARNING","code":"25001","message":"the transaction was rolled back because its request ended","hint":"Send BEGIN, the statements and COMMIT together."}}`},
+{"error":{"code":"25000","message":"the request has left a transaction open, which was rolled back","hint":"Send BEGIN, the statements and COMMIT in one request."}}`},
 		{`{"sql":"SELECT count(*) FROM t"}`, `200
 {"columns":[{"name":"count","type":"bigint"}]}
 {"rows":[["2"]]}

@@ -107,7 +107,8 @@ type queryLine struct {
 		Command   string
 		Truncated bool
 	}
-	Error *fault.Detail
+	Notice *fault.QueryNotice
+	Error  *fault.Detail
 }
 
 type column struct {
@@ -150,6 +151,7 @@ type result struct {
 	Truncated bool              `json:"truncated,omitempty"`
 	DryRun    bool              `json:"dry_run,omitempty"`
 	Note      string            `json:"note,omitempty"`
+	Notices   []string          `json:"notices,omitempty"`
 }
 
 // run runs SQL and gives a result for each statement.
@@ -177,6 +179,9 @@ func (a API) run(ctx context.Context, st *statement) ([]result, error) {
 		}
 		last := &all[len(all)-1]
 		last.Rows = append(last.Rows, l.Rows...)
+		if n := l.Notice; n != nil {
+			last.Notices = append(last.Notices, n.Severity+": "+told(&fault.Detail{Message: n.Message, Detail: n.Detail, Hint: n.Hint}).Error())
+		}
 		if l.Stats != nil {
 			last.Command, last.Truncated = l.Stats.Command, l.Stats.Truncated
 			if last.Truncated && strings.HasPrefix(last.Command, "SELECT") { // its count is that of the rows read so far

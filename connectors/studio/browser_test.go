@@ -4,6 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +14,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
@@ -27,8 +31,14 @@ func TestBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := nodetest.Start(t)
+	// The script has no Kafka client, and only a produced record can be rejected.
+	producer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		value, _ := io.ReadAll(r.Body)
+		fixture.ProduceValues(t, s.Kafka, r.URL.Path[1:], string(value))
+	}))
+	defer producer.Close()
 	cmd := exec.CommandContext(t.Context(), node, script, "http://"+s.HTTP, chromium)
-	cmd.Dir, cmd.Env = modules, append(os.Environ(), "SLOWER=5") // other tests run beside this one
+	cmd.Dir, cmd.Env = modules, append(os.Environ(), "PRODUCER="+producer.URL, "SLOWER=5") // other tests run beside this one
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

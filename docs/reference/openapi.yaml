@@ -61,6 +61,13 @@ components:
     Answers:
       additionalProperties: false
       properties:
+        notices:
+          description: the warnings and notices of all statements, in order
+          items:
+            $ref: "#/components/schemas/QueryNotice"
+          type:
+            - array
+            - "null"
         results:
           description: one per statement
           items:
@@ -95,6 +102,13 @@ components:
     AppendOutputBody:
       additionalProperties: false
       properties:
+        notices:
+          description: what triggers have raised
+          items:
+            $ref: "#/components/schemas/QueryNotice"
+          type:
+            - array
+            - "null"
         position:
           description: the append's position in the log, for /v1/wait
           examples:
@@ -1190,17 +1204,15 @@ components:
       additionalProperties: false
       properties:
         duplicate:
-          description: the stream had the event's id already, with this revision; the offset stays unused unless it is rejected
+          description: the stream had the event already, with this revision; the offset stays unused
           type: boolean
         offset:
+          description: -1 if an INSERT or a DELETE has written nothing for the record
           format: int64
           type: integer
         partition:
           format: int32
           type: integer
-        rejected:
-          description: the duplicate has other content than the stored event, and is kept among the stream's rejected records
-          type: boolean
         revision:
           description: of an event of a keyed stream
           format: int64
@@ -1244,6 +1256,13 @@ components:
             - https://example.com/error-log/abc123
           format: uri
           type: string
+        notices:
+          description: the warnings and notices that preceded the error
+          items:
+            $ref: "#/components/schemas/QueryNotice"
+          type:
+            - array
+            - "null"
         position:
           description: 1-based character position in the request's sql
           format: int64
@@ -1467,6 +1486,7 @@ components:
           format: date-time
           type: string
         topic:
+          description: the name of a table or stream, or of a topic
           minLength: 1
           type: string
         value:
@@ -1973,14 +1993,14 @@ paths:
       summary: "Whether it answers queries: 503 while it recovers or is too far behind; with ?leader, also on a follower"
   /v1/append:
     post:
-      description: "The records are one entry of the log. 409: a condition does not hold. current_revision then has the revision of the key, or errors[].value.actual the actual offset."
+      description: "The records are one entry of the log, and an INSERT for a table or stream. 400: a record does not fit. 409: a condition does not hold. current_revision then has the revision of the key, or errors[].value.actual the actual offset."
       operationId: append
       parameters:
-        - description: "unique for each request: a repeat within five minutes gets the first answer, and is not run again"
+        - description: "unique for each request: a repeat is not run again. It gets the first answer, or 08007 if that is not kept"
           in: header
           name: Idempotency-Key
           schema:
-            description: "unique for each request: a repeat within five minutes gets the first answer, and is not run again"
+            description: "unique for each request: a repeat is not run again. It gets the first answer, or 08007 if that is not kept"
             maxLength: 200
             type: string
       requestBody:
@@ -2002,7 +2022,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Problem"
           description: Error
-      summary: Append records to topics atomically, with optional conditions
+      summary: Append records to tables, streams and topics atomically, with optional conditions
   /v1/backups:
     post:
       description: "Returns JSON lines: progress, and then the backup or an error. Without the last line, the outcome is unknown."
@@ -2433,11 +2453,11 @@ paths:
       description: "With Accept: application/x-ndjson the response streams one line of JSON per event: the columns, rows and stats of each statement. An error is the last line, and sets the response's status if no row was sent before it."
       operationId: query
       parameters:
-        - description: "unique for each request: a repeat within five minutes gets the first answer, and is not run again"
+        - description: "unique for each request: a repeat is not run again. It gets the first answer, or 08007 if that is not kept"
           in: header
           name: Idempotency-Key
           schema:
-            description: "unique for each request: a repeat within five minutes gets the first answer, and is not run again"
+            description: "unique for each request: a repeat is not run again. It gets the first answer, or 08007 if that is not kept"
             maxLength: 200
             type: string
         - description: application/x-ndjson streams the rows

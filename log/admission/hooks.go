@@ -145,7 +145,7 @@ func (h *Hooks) admit(ctx context.Context, l log.Log, a log.Append, hooks []log.
 func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ error) {
 	a.HookVersion = h.version()
 	var hooked []log.TopicID
-	for i := range a.Batches {
+	for i := range len(a.Batches) - a.Own {
 		pb := &a.Batches[i]
 		topic, ok := l.TopicByID(pb.Partition.Topic)
 		if !ok {

@@ -98,6 +98,11 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	return p, nil
 }
 
+// Stored checks a client's batches as Produce does, for a caller that submits them itself, and returns the form in which they are stored.
+func Stored(t *log.Topic, batches []byte) ([]byte, error) {
+	return inspect(t, batches, time.Time{}, false)
+}
+
 // timeLimit returns one of the two limits on timestamps. Kafka before 4.0 has one setting for both directions. That setting applies if
 // the topic sets it and not name, or if name is set nowhere.
 func timeLimit(t *log.Topic, name string) int64 {

@@ -28,8 +28,8 @@ func (n *Node) setTxnHook() {
 }
 
 // onDefinitionChanged is runner.Options.Defined. It keeps the admission hook of a relation's topic in line with the definition: batches
-// for a table, a keyed stream or a relation with on_fault = 'refuse' pass the sequencer, which orders them among SQL's commits, and
-// batches for a topic that validates schemas pass the schema registry.
+// for a table, a keyed stream, or a stream with on_fault = 'refuse' or a trigger pass the sequencer, which orders them among SQL's commits,
+// and batches for a topic that validates schemas pass the schema registry.
 func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
 	if after == nil {
 		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
@@ -39,7 +39,7 @@ func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
 		return
 	}
 	n.parts.RelationDefined(before, after)
-	ordered := after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse"
+	ordered := after.AsTable().Kind == catalog.Table || after.Options["on_fault"] == "refuse" || after.GuardingTrigger(catalog.OnInsert, false) != nil
 	n.setHook(after, ordered)
 }
 

@@ -95,6 +95,8 @@ func (n *Node) newRoutes(t *term) http.Handler {
 		Guard:         d.Guard(),
 		Caller:        d.Caller,
 		May:           d.May,
+		BeginAppend:   d.BeginAppend,
+		CreateTopic:   d.CreateTopic,
 		Cluster:       n.parts.Operator,
 		AppendHistory: func(ctx context.Context, batch []byte) error { return n.appendOwn(ctx, httpapi.HistoryTopic, batch) },
 		Registry:      registry.Authorize(registry.New(n.Schemas, n.dir.Meta.ClusterID), d, n.Log),

@@ -258,10 +258,13 @@ func (s *source) burst(k, count, _ int) change {
 	return together(all)
 }
 
+// unfitValue is the value of a record that no relation takes.
+const unfitValue = `{"id": "no number"}`
+
 // junk is a record that does not fit its stream.
 func (s *source) junk(_, _, _ int) change {
 	return change{
-		records: []message{{topic: "clicks", value: []byte(`{"id": "no number"}`)}},
+		records: []message{{topic: "clicks", value: []byte(unfitValue)}},
 		effect:  func(w *world) { w.add("rejected", "", "n", 1) },
 	}
 }
@@ -298,7 +301,7 @@ func (s *source) reading(v, _, _ int) change {
 	id, now := s.next(), time.Now()
 	c := insert("readings", id, row{"id": id, "v": strconv.Itoa(v), "ts": formatTime(now)}, "id", "v", "ts")
 	if v == 0 { // this record is rejected, and expires too
-		c.records = append(c.records, message{topic: "readings", value: []byte(`{"id": "no number"}`)})
+		c.records = append(c.records, message{topic: "readings", value: []byte(unfitValue)})
 	}
 	store, minute := c.effect, formatTime(now.Truncate(time.Minute))
 	c.effect = func(w *world) {

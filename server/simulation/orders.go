@@ -91,3 +91,36 @@ func inOneAppend(all []change) change {
 	sum.effect = together(slices.Concat(others, items)).effect
 	return sum
 }
+
+// inOneRequest is inOneAppend for HTTP, which stores nothing if an item lacks its order. It leaves out the records that do not fit, and the
+// items of the orders that the request deletes.
+func inOneRequest(all []change) change {
+	written := map[string]bool{} // by the id of an order, whether its first change writes it
+	for _, c := range slices.Backward(all) {
+		if m := c.records[0]; m.topic == "orders" {
+			written[string(m.key)] = m.value != nil
+		}
+	}
+	var needed []string
+	all = slices.DeleteFunc(all, func(c change) bool {
+		if c.records[0].topic != "items" {
+			return false
+		}
+		id, _ := strconv.Atoi(string(c.records[0].key))
+		parent := strconv.Itoa(id % orders)
+		writes, changes := written[parent]
+		if !changes {
+			needed = append(needed, parent)
+		}
+		return changes && !writes
+	})
+	sum := inOneAppend(all)
+	sum.records = slices.DeleteFunc(sum.records, func(m message) bool { return string(m.value) == unfitValue })
+	store := sum.effect
+	sum.effect = func(w *world) {
+		if !slices.ContainsFunc(needed, func(id string) bool { return w.of("orders")[id] == nil }) {
+			store(w)
+		}
+	}
+	return sum
+}

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -199,7 +200,10 @@ func (r *run) command(o Operation) error {
 	if len(all) == 0 {
 		return err
 	}
-	c := inOneAppend(all)
+	c := inOneRequest(all)
 	err = r.client.appendRecords(r.leader(), c.records)
+	if answer, ok := errors.AsType[*statusError](err); ok && strings.Contains(answer.body, `"code":"23503"`) && !c.conflicts {
+		err = nil // The effect is none where an item lacks its order, so the next check tells whether the refusal was right.
+	}
 	return r.finishWrite(c, outcomeOfHTTP(err), err)
 }

@@ -31,6 +31,8 @@ type Encoder struct {
 	// one after the other, so every reader then gets the events in the order of writing. An Encoder with this option must be read with
 	// Finish, not with Take.
 	EventsInOrder bool
+	// Envelope, if it is not nil, belongs to the record of the next row. It also needs Finish.
+	Envelope *Envelope
 
 	now            int64
 	partitions     func(log.TopicID) int32
@@ -95,6 +97,7 @@ type partitionWriter struct {
 	builder   record.Builder
 	batches   [][]byte
 	records   int32
+	number    int // its index in Encoder.order
 }
 
 // writerPool pools the per-partition batch builders. A builder keeps its buffer, which would otherwise grow step by step for each commit.
@@ -130,7 +133,7 @@ func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, hea
 // openWriter begins a new sequence of batches for a partition.
 func (e *Encoder) openWriter(p log.Partition) *partitionWriter {
 	s := writerPool.Get().(*partitionWriter)
-	s.partition, s.builder.Codec = p, e.Codec
+	s.partition, s.builder.Codec, s.number = p, e.Codec, len(e.order)
 	e.writers[p] = s
 	e.order = append(e.order, s)
 	return s
@@ -138,6 +141,9 @@ func (e *Encoder) openWriter(p log.Partition) *partitionWriter {
 
 // addRow is addAt for a record of the last row's relation.
 func (e *Encoder) addRow(timestamp int64, p log.Partition, key, value []byte, headers []record.Header) (index int32, err error) {
+	if e.Envelope != nil {
+		return e.addEnclosed(timestamp, p, key, value, headers)
+	}
 	if e.EventsInOrder && e.partitionCount > 1 && e.layout.rel.Events != nil {
 		if last := e.lastEvent[p.Topic]; last == nil || last.partition != p {
 			if e.lastEvent == nil {

@@ -49,12 +49,6 @@ type Receipt struct {
 	Revision int64
 	// Duplicate says that the stream had the event's id already. Revision is then that of the stored event.
 	Duplicate bool
-	// Rejected says that a Duplicate has other content than the stored event, and so is kept among the rejected records.
-	Rejected bool
-}
-
-func reusedIDReason(r Receipt) string {
-	return fmt.Sprintf("the event with revision %d has the same id and other content", r.Revision)
 }
 
 // SameEvent reports whether an event repeats an earlier one with its id. It ignores the columns that the server may fill differently each time.
@@ -78,6 +72,7 @@ func SameEvent(stream *catalog.Relation, earlier, event row.Row) bool {
 }
 
 // Receipts may be the attachment of a produced append. The admission hook then adds the receipts of each partition of a keyed stream.
+// The sender holds the ROW EXCLUSIVE locks of those streams.
 type Receipts map[log.Partition][]Receipt
 
 // Events returns the events of produced batches that have decoded into d without a rejected record. Errors: *log.RecordError.
@@ -129,7 +124,7 @@ func withRevision(headers []record.Header, revision int64) []record.Header {
 }
 
 // Stamp returns produced batches as they are to be stored: with the events' revisions in place of their conditions, and without duplicates.
-// A duplicate leaves its offset unused, because an idempotent producer has counted it. A rejected one stays, with its reason.
+// A duplicate leaves its offset unused, because an idempotent producer has counted it.
 func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
 	var it record.Iterator
 	for b, err := range record.Batches(batches) {
@@ -143,10 +138,7 @@ func Stamp(batches []byte, events []Event) (stamped []byte, _ error) {
 			e := &events[0]
 			events = events[1:]
 			r.Headers = withRevision(slices.DeleteFunc(r.Headers, isEventHeader), e.Revision)
-			if e.Rejected {
-				r.Headers = withRejection(r.Headers, reusedIDReason(e.Receipt))
-			}
-			return !e.Duplicate || e.Rejected
+			return !e.Duplicate
 		})
 		if err != nil {
 			return nil, err
@@ -171,18 +163,6 @@ func (m *Metadata) partitioningKey(rel *catalog.Relation, r row.Row, recordKey [
 		return recordKey
 	}
 	return rows.HeadEntry(rel, r)
-}
-
-// PartitionOfEvent returns the partition, of n, in which SQL would put the event of a record. ok is false if the record does not decode to an
-// event.
-func (c *Codec) PartitionOfEvent(r record.Record, n int32) (_ int32, ok bool) {
-	c.begin(Place{})
-	event, _, reason := c.decode(r, Place{})
-	if reason != "" || event == nil {
-		return 0, false
-	}
-	key, err := c.decoder.metadata.AppendKey(nil, event)
-	return PartitionBy(c.Relation.Options[mapping.Partitioner], c.decoder.metadata.partitioningKey(c.Relation, event, key), n), err == nil
 }
 
 // eraseEvent adds the tombstone of an erased event.

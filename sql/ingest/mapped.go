@@ -37,6 +37,8 @@ type mappingDecoder struct {
 	notNull                  []int
 	// provisional is set once a record's meaning could change with a schema that is not registered yet.
 	provisional bool
+	// leavesDefaults is set while a statement will compute the defaults that are not constant. Their columns keep missingValue.
+	leavesDefaults bool
 }
 
 func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
@@ -229,13 +231,17 @@ func (m *mappingDecoder) decodeChange(r record.Record, at Place, anyJSON bool) (
 			setJSONNull(m.schema, into, string(h.Value))
 		}
 	}
+	// Without a record key, the statement computes or checks the primary key too.
+	if m.leavesDefaults && m.keys != nil && !v.Delete && (r.Key == nil || m.keys.Format == "none") {
+		return into, false, ""
+	}
 	for _, i := range m.Relation.Key {
 		if into[i].Kind() == missingValue.Kind() {
 			into[i] = row.Null // the record's key may have it
 		}
 	}
 	for _, i := range m.volatileDefaults {
-		if into[i].Kind() == missingValue.Kind() {
+		if into[i].Kind() == missingValue.Kind() && !m.leavesDefaults {
 			if isNow(m.Relation.Columns[i].Default) {
 				return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and cannot hold the record's timestamp"
 			}

@@ -15,8 +15,6 @@ var Rejections = &catalog.Relation{ID: 1, Name: "rejections", Kind: catalog.Reje
 	{Name: "reason", Type: row.T(row.Text)},
 	{Name: "key", Type: row.T(row.Bytea)},
 	{Name: "value", Type: row.T(row.Bytea)},
-	{Name: "partition", Type: row.T(row.Int4)},
-	{Name: "revision", Type: row.T(row.Int8)}, // NULL unless it is an event
 }}
 
 // These are the indexes of the columns of Rejections.
@@ -25,41 +23,18 @@ const (
 	rejectionReason
 	rejectionKey
 	rejectionValue
-	rejectionPartition
-	rejectionRevision
 )
 
 // Rejection makes a row of Rejections for a record that cannot enter table.
 func Rejection(table *catalog.Relation, reason string, key, value []byte) row.Row {
-	return row.Row{row.NewBytes(table.Topic[:]), row.NewText(reason), row.NewBytes(key), row.NewBytes(value), row.NewInt(0), row.Null}
-}
-
-// RejectedEvent makes a row of Rejections for an event whose Receipt is Rejected, because it reuses an id with other content. It does for
-// an event from SQL what Stamp does for a produced event. The stream's topic has n partitions.
-func RejectedEvent(stream *catalog.Relation, event row.Row, receipt Receipt, n int32) (row.Row, error) {
-	s := recordLayoutOf(stream)
-	key, err := s.metadata.AppendKey(nil, event)
-	if err != nil {
-		return nil, err
-	}
-	r := Rejection(stream, reusedIDReason(receipt), key, s.json.AppendJSON(nil, event))
-	r[rejectionPartition] = row.NewInt(int64(PartitionBy(s.partitioner, s.metadata.partitioningKey(stream, event, key), n)))
-	r[rejectionRevision] = row.NewInt(receipt.Revision)
-	return r, nil
+	return row.Row{row.NewBytes(table.Topic[:]), row.NewText(reason), row.NewBytes(key), row.NewBytes(value)}
 }
 
 func (e *Encoder) addRejection(r row.Row) (index int32, err error) {
 	e.decoded.Incomplete = true
-	headers := withRejection(nil, r[rejectionReason].Str())
-	if !r[rejectionRevision].IsNull() {
-		headers = withRevision(headers, r[rejectionRevision].Int())
-	}
-	p := log.Partition{Topic: log.TopicID([]byte(r[rejectionTopic].Str())), Index: int32(r[rejectionPartition].Int())}
-	return e.add(p, []byte(r[rejectionKey].Str()), []byte(r[rejectionValue].Str()), headers...)
-}
-
-func withRejection(headers []record.Header, reason string) []record.Header {
-	return append(headers, record.Header{Key: []byte(log.RejectedHeader), Value: []byte(reason)})
+	reason := record.Header{Key: []byte(log.RejectedHeader), Value: []byte(r[rejectionReason].Str())}
+	p := log.Partition{Topic: log.TopicID([]byte(r[rejectionTopic].Str()))}
+	return e.add(p, []byte(r[rejectionKey].Str()), []byte(r[rejectionValue].Str()), reason)
 }
 
 // rejectedByWriter returns the reason in a record's log.RejectedHeader, or "" if it has none.

@@ -49,7 +49,8 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		return nil, nil, at, err
 	}
 	e := &entries[0]
-	if e.Purged || e.Thinned {
+	keys, _ := s.o.Log.Topic(log.RequestsTopic)
+	if e.Purged || e.Thinned && !(len(e.Lacking) == 1 && e.Lacking[0] == keys.ID) {
 		return nil, nil, at, errs.SQL(errs.SnapshotTooOld, "the transaction at position %v wrote to a table that was dropped, or its records have been removed", at).WithHint(restoreHint)
 	}
 	seen := map[log.TopicID]bool{}
@@ -59,7 +60,7 @@ func (s *Reader) Transaction(ctx context.Context, v *version.Version, at log.Pos
 		rel, ok := v.Catalog.ByTopic(topic)
 		_, exists := s.o.Log.TopicByID(topic)
 		switch {
-		case seen[topic]:
+		case seen[topic], ok && rel.TopicName == log.RequestsTopic:
 		case topic == log.CatalogTopicID:
 			others = append(others, "definitions or sequences")
 		case ok && rel.Kind == catalog.Table:

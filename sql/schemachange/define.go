@@ -127,6 +127,9 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsEvents(r); err != nil {
 			return err
 		}
+		if err := d.keepsTriggers(r); err != nil {
+			return err
+		}
 		r.Owner = d.s.who().Role.Name
 		d.place(r)
 		if r.Relation != nil && hasRecords(r.Relation) {

@@ -64,9 +64,6 @@ func (d *definer) defineEvents(rel *catalog.Relation) error {
 // keepsEvents refuses a definition of a keyed stream under which a key could lose events, or an event its revision.
 func (d *definer) keepsEvents(r *catalog.Record) error {
 	rel := r.Relation
-	if rel != nil && rel.Options[catalog.ReusedIDOption] != "" && rel.Options[catalog.EventIDOption] == "" {
-		return errs.SQL(codes.InvalidParameterValue, "parameter %q needs %q", catalog.ReusedIDOption, catalog.EventIDOption)
-	}
 	if rel == nil || rel.Events == nil {
 		return nil
 	}

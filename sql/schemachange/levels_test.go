@@ -24,7 +24,7 @@ func TestEveryPartOfADefinitionHasItsNeed(t *testing.T) {
 		"TABLE x (marks pg_lsn[])":                                                                                   "the type pg_lsn",
 		"TABLE x (n int2 CHECK (sent(n) <> ''))":                                                                     "int2send()",
 		"TABLE x (line text) WITH (append_only, format = 'text')":                                                    "format = 'text'",
-		"TABLE x (k text, i text) WITH (append_only, key = 'k', event_id = 'i', on_reused_id = 'refuse')":            "the parameter on_reused_id",
+		"TABLE x (k text) WITH (triggers = 'sql_only')":                                                              "the parameter triggers",
 		"VIEW x AS SELECT * FROM cumulate(e, at, interval '1 min', interval '1 hour')":                               "cumulate()",
 		"VIEW x AS SELECT * FROM e MATCH_RECOGNIZE (ORDER BY at MEASURES a.id AS id PATTERN (a) DEFINE a AS id > 0)": "MATCH_RECOGNIZE",
 	} {

@@ -117,6 +117,7 @@ type Database struct {
 	o           Options
 	plans       *planCache
 	shapes      parse.Shapes
+	codecs      codecPools
 	writes      *write.Database
 	stores      *route.Stores
 	definitions *schemachange.Database

@@ -160,10 +160,11 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 	if changesOnWrite(st.Table) {
 		checkFinalRow = func(r row.Row) error { return s.checkPolicies(ctx, st.Table, c.policies, ectx, r, forNewRow) }
 	}
-	inspectsEachRow := conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
+	appended := s.appendedTo(st)
+	inspectsEachRow := appended != nil || conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
 	canBatch := !inspectsEachRow && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
-	err = s.eachInserted(ctx, p, c, ectx, func(in row.Row, _ txn.ReadState) error {
+	insert := func(in row.Row, _ txn.ReadState) error {
 		if canBatch && n >= loadAfter {
 			n++
 			return l.add(ctx, in)
@@ -190,12 +191,20 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 			return err
 		}
 		n++
+		if appended != nil {
+			s.tx.Enclose(st.Table, r, &appended.current.Envelope)
+		}
 		if conflict != nil && c.returning != nil {
 			// An extra column says whether ON CONFLICT has updated the row. It supplies the value of xmax in RETURNING.
 			r = append(r[:len(r):len(r)], row.NewBool(updated))
 		}
 		return ret.add(r)
-	})
+	}
+	if appended != nil {
+		err = appended.each(ctx, s.tx, w, insert)
+		return n, err
+	}
+	err = s.eachInserted(ctx, p, c, ectx, insert)
 	if err == nil && len(l.rows) > 0 {
 		err = l.flush(ctx)
 	}

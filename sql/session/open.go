@@ -83,6 +83,7 @@ func (d *Database) newUnlistedSession(o sql.Options) (*Session, error) {
 	s.secret, s.pid = binary.BigEndian.Uint32(secret[:]), d.nextPID.Add(1)
 	s.lockOwner.PID = s.pid
 	s.remote, s.accessMode, s.closeConnection, s.onWait = o.Remote, o.Mode, o.End, o.Waiting
+	s.mark = o.Mark
 	s.statements, s.cursors = map[string]namedStatement{}, map[string]*cursor{}
 	s.running.activity.State, s.running.activity.Role = "idle", role.Role.OID
 	s.running.activity.TLS = o.TLS

@@ -146,8 +146,13 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 // prepareWith plans a statement, or returns its cached plan. variables is not nil for a statement in the body of a function or procedure. Such
 // a plan bypasses the shared plan cache, because the routine caches it itself.
 func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
+	return s.prepareAs(ctx, s.identify().planningRole(), st, types, variables)
+}
+
+// prepareAs is prepareWith under the privileges and policies of the role who.
+func (s *Session) prepareAs(ctx context.Context, who *auth.Subject, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
 	id := s.identify()
-	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: id.planningRole(), rowSecurityOff: id.rowSecurityOff}
+	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: who, rowSecurityOff: id.rowSecurityOff}
 	snap := id.catalog
 	if p := s.db.plans.get(key, snap); p != nil && p.suitsSession(s) && variables == nil {
 		return p, nil

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/sql/write"
@@ -64,6 +67,10 @@ func (r *Replica) Table(ctx context.Context, rel *catalog.Relation) (_ *write.Ta
 	st := r.s.beginWriteStatement(write.CDC)
 	if err := r.s.lockRelation(ctx, rel, txn.RowExclusive); err != nil {
 		return nil, err
+	}
+	if t := rel.GuardingTrigger(catalog.OnChange, true); t != nil {
+		return nil, errs.SQL(codes.ObjectNotInPrerequisiteState, "trigger %q on %q is enabled for replication, and a subscription cannot run it", t.Name, rel.Name).
+			WithHint("Enable the trigger without ALWAYS or REPLICA, or give the table the option %s = '%s'.", catalog.TriggersOption, catalog.SQLOnly)
 	}
 	r.table, err = st.Table(rel)
 	return r.table, err

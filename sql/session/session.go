@@ -52,6 +52,9 @@ type Session struct {
 	notices         []sql.Notice
 	closeConnection func(error)  // closes the client's connection; nil if there is none
 	onWait          func() error // onWait is called before a statement waits for further rows of changes(). It may be nil.
+	// mark is sql.Options.Mark. appended has the rows of the running INSERT, if it writes the records of an Append.
+	mark     func() (log.PartitionBatch, error)
+	appended *appendedRun
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
@@ -383,6 +386,7 @@ func (s *Session) append(ctx context.Context) (log.Position, error) {
 	if s.tx.UsesReserve() && s.db.o.Disk != nil {
 		s.db.o.Disk.Release()
 	}
+	s.tx.Mark = s.mark
 	return s.tx.Commit(ctx, s.txStart)
 }
 

@@ -191,7 +191,7 @@ func rowChange(assigned []int, old, next row.Row) triggerChange {
 func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, c triggerChange, fn func(i int) error) (err error) {
 	for i := 0; i < len(on.list) && err == nil; i++ {
 		t := &on.list[i]
-		due := t.Timing == timing && t.isEnabled(f.replica) && t.matches(&c)
+		due := t.Timing == timing && t.Fires(f.replica) && t.matches(&c)
 		if due && t.when != nil {
 			// The WHEN condition is compiled against a single row, which has OLD as a record, OLD's columns, NEW as a record, and NEW's columns.
 			half := 1 + len(on.rel.Columns)
@@ -206,17 +206,6 @@ func (f *triggerRunner) eachDue(on *triggerEvent, timing catalog.TriggerTiming, 
 		}
 	}
 	return err
-}
-
-// isEnabled reports whether the trigger fires, by the codes of pg_trigger.tgenabled. replica is set if session_replication_role is replica.
-func (t *trigger) isEnabled(replica bool) bool {
-	switch t.Enabled {
-	case "O": // ENABLE, the default
-		return !replica
-	case "R": // ENABLE REPLICA
-		return replica
-	}
-	return t.Enabled == "A" // ENABLE ALWAYS
 }
 
 // matches reports whether a change is of a kind and a level (row or statement) for which the trigger is defined. For a trigger with UPDATE OF,

@@ -31,7 +31,7 @@ func (s *Session) writeTx() *write.Transaction {
 	tx := s.begin()
 	if s.writes == nil {
 		if s.writeSettings.Catalog == nil {
-			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.lockRelation, Replica: s.isReplica, Warn: s.warn,
+			s.writeSettings = write.Settings{Catalog: s.snapshot, LockTimeout: s.lockTimeout, Lock: s.lockRelation, Replica: s.isReplica,
 				Expr: func() *expr.Ctx { return s.expression(nil) }}
 		}
 		s.writes = s.db.writes.Transaction(tx, s.writeSettings)

@@ -119,7 +119,7 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 func isTable(r *catalog.Relation) bool { return r.Kind == catalog.Table }
 
 // decode decodes the records of a batch into p.rows if they are needed before the append. They are needed if the batch changes rows of a
-// table at once (outside a Kafka transaction), or if an invalid record must fail the append.
+// table at once (outside a Kafka transaction), or if a record that is invalid or would pass a trigger must fail the append.
 func (in *admission) decode(p *relationBatch) error {
 	r, b := p.rel, &in.request.Batches[p.index]
 	// kind classifies the error of an invalid record, and refuses says whether such a record fails the append.
@@ -129,11 +129,16 @@ func (in *admission) decode(p *relationBatch) error {
 		kind, refuses = errs.Invalid, true
 	}
 	refuse := func(cause error) error { return errs.New(kind, "%q refuses the record: %w", r.Name, cause) }
+	// Nothing can be refused that a Kafka cluster has acknowledged, so there a relation cannot get a trigger that guards it.
+	var guards guardingTriggers
+	if in.seq.o.Log.Shared() == nil {
+		guards = findGuardingTriggers(in.seq.o.Catalog.Current(), r)
+	}
 	switch transactional := isTransactional(in.request); {
 	// A keyed stream numbers the events of each key consecutively, and an aborted Kafka transaction would leave a gap in those numbers.
 	case transactional && r.Events != nil:
 		return refuse(&log.RecordError{Message: "a keyed stream does not support Kafka transactions"})
-	case !refuses && (transactional || r.Kind != catalog.Table):
+	case !refuses && guards == (guardingTriggers{}) && (transactional || r.Kind != catalog.Table):
 		return nil
 	}
 	codec, err := in.codec(r)
@@ -150,6 +155,9 @@ func (in *admission) decode(p *relationBatch) error {
 	}
 	if f := p.rows.FirstFault(); f != nil && refuses {
 		return refuse(&log.RecordError{Index: int(f.Index), Message: f.Reason})
+	}
+	if err := guards.check(p.rows); err != nil {
+		return refuse(err)
 	}
 	p.rowsAreFinal = r.Kind == catalog.Table && codec.Final(p.rows)
 	if r.Events != nil {
@@ -302,10 +310,9 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 // notePossibleCascade notes that ON DELETE and ON UPDATE actions, such as CASCADE, may change the tables that refer to r, directly or not. The
 // caller holds mu.
 func (s *Sequencer) notePossibleCascade(r *catalog.Relation, at log.Position) {
-	acts := func(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
 	for parents, i := []*catalog.Relation{r}, 0; i < len(parents); i++ {
 		for child, fk := range rows.Referring(s.o.Catalog.Current(), parents[i]) {
-			if !acts(fk.OnDelete) && !acts(fk.OnUpdate) {
+			if !changesChildren(fk.OnDelete) && !changesChildren(fk.OnUpdate) {
 				continue
 			}
 			s.noteUntrackedWrite(child.ID, at)

@@ -16,6 +16,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -24,8 +25,8 @@ import (
 // and written into the records.
 //
 // An event may have an id, which makes retries safe. An event whose key already has an event with the same id is a duplicate, and is not
-// stored again. If its content differs from the stored event's, it also becomes a rejected record or fails the append. An id that is stored
-// under another key is a conflict. An event may also state conditions: the revision that it must get, or that no event with certain tags has
+// stored again. If its content differs from the stored event's, or the id is stored under another key, the append fails with a
+// conflict. An event may also state conditions: the revision that it must get, or that no event with certain tags has
 // arrived after a position (boundaries.go).
 
 // admitEvents assigns revisions (sequence numbers within a key) to the produced events of keyed streams, and submits their append. Produced
@@ -88,7 +89,7 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 			return nil, err
 		}
 		stored[b.Partition] = append(stored[b.Partition], receipts...)
-		// Stamp removes the records of duplicates unless they are rejected, and Sparse lets the log leave their offsets unused.
+		// Stamp removes the records of duplicates, and Sparse lets the log leave their offsets unused.
 		a.Sparse = a.Sparse || slices.ContainsFunc(receipts, func(r ingest.Receipt) bool { return r.Duplicate })
 	}
 	if wanted, ok := a.Attachment.(ingest.Receipts); ok {
@@ -96,11 +97,9 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	}
 	// The append may also have records for topics that are not keyed streams. If all its events are duplicates, the append is a retry. The
 	// other records have no ids by which to deduplicate them, so the append is refused rather than storing them twice.
-	others := len(in.batches) < len(a.Batches) || slices.ContainsFunc(in.batches, func(p relationBatch) bool { return p.rel.Events == nil })
+	others := len(in.batches) < len(a.Batches)-a.Own || slices.ContainsFunc(in.batches, func(p relationBatch) bool { return p.rel.Events == nil })
 	if len(added.Changes) == 0 && others {
-		e := errs.New(errs.Exists, "the events are stored already, so the other records were not appended again")
-		e.State = codes.UniqueViolation
-		return nil, cmp.Or(tx.AwaitSeen(ctx), error(e))
+		return nil, tx.RefuseRepeated(ctx)
 	}
 	// The revisions may continue those of appends that are not durable yet. This append must fail if one of those does.
 	a.After = slices.Concat(a.After, tx.dependencies)
@@ -128,6 +127,20 @@ func (in *admission) appendEvents(ctx context.Context, tx *Tx) (*log.Ticket, err
 	return t, nil
 }
 
+// RefuseRepeated returns the error of a request whose events are all stored already, and which has other records too.
+func (tx *Tx) RefuseRepeated(ctx context.Context) error {
+	e := errs.New(errs.Exists, "the events are stored already, so the other records were not appended again")
+	e.State = codes.UniqueViolation
+	return cmp.Or(tx.AwaitSeen(ctx), error(e))
+}
+
+// SeveralPartitions returns the error of a request that states several partitions for the events of one key. Kafka orders records only within
+// a partition, so consumers could get them out of order.
+func SeveralPartitions(stream *catalog.Relation) error {
+	return errs.New(errs.Invalid, "the append puts the events of one key of %q into several partitions", stream.Name).
+		WithHint("Give the events of a key the same partition, or none.")
+}
+
 // lockKeys locks the streams that the append writes, and then the keys of all its events. It locks the keys in sorted order, so that
 // producers do not deadlock with each other.
 func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
@@ -138,16 +151,17 @@ func (in *admission) lockKeys(ctx context.Context, tx *Tx) error {
 		if p.rel.Events == nil {
 			continue
 		}
-		if err := tx.LockTable(ctx, p.rel.ID, RowExclusive, s.o.ProducerTimeout); err != nil {
-			return err
+		// The sender of a command holds this lock. A second request for it would queue behind DDL that waits for the first.
+		if !isOneCommand {
+			if err := tx.LockTable(ctx, p.rel.ID, RowExclusive, s.o.ProducerTimeout); err != nil {
+				return err
+			}
 		}
 		for _, e := range p.events {
 			key := Resource{p.rel.Events.Heads, string(rows.HeadEntry(p.rel, e.Row))}
 			partition := in.request.Batches[p.index].Partition
-			// Kafka orders records only within a partition, so consumers could get the events of this key out of order.
 			if other, seen := partitionOf[key]; seen && other != partition && isOneCommand {
-				return errs.New(errs.Invalid, "the append puts the events of one key of %q into several partitions", p.rel.Name).
-					WithHint("Give the events of a key the same partition, or none.")
+				return SeveralPartitions(p.rel)
 			}
 			partitionOf[key] = partition
 		}

@@ -26,6 +26,7 @@ type piece struct {
 	// stored[i] is the committed row that changes[i] replaces. The slice is empty if the transaction has spilled to disk.
 	stored   []buffer.Stored
 	records  *ingest.Encoder
+	request  *Request // may be nil
 	encoding sync.WaitGroup
 	// rounds is the output: lists of record batches, each of which is submitted as a unit. If the commit fits into memory, there is one
 	// list, and decoded has the same changes as rows for the applier.
@@ -34,12 +35,12 @@ type piece struct {
 	err     error
 }
 
-// read fills the piece with a batch of the buffer's changes, beginning at the number from. It skips a change if the same row changes again
+// read adds a batch of the buffer's changes to the piece, beginning at the number from. It skips a change if the same row changes again
 // later. It returns the number of the first change that it has not read.
 func (p *piece) read(b *buffer.Buffer, from int) (next int, err error) {
 	n := min(b.Count()-from, buffer.BatchChanges)
-	p.changes = slices.Grow(p.changes[:0], n)
-	p.stored = slices.Grow(p.stored[:0], n)
+	p.changes = slices.Grow(p.changes, n)
+	p.stored = slices.Grow(p.stored, n)
 	return b.Batch(from, buffer.All, func(r buffer.Record) error {
 		if last, err := b.IsLast(&r); !last || err != nil {
 			return err
@@ -96,6 +97,7 @@ func (p *piece) encodeTyped() error {
 		if err != nil {
 			return err
 		}
+		p.records.Envelope = p.request.envelopeOf(c)
 		if err := p.records.Row(c.Relation, bytes.Clone(c.Key), old, r); err != nil {
 			return err
 		}
@@ -188,12 +190,35 @@ func (tx *Tx) encode(now time.Time) (a log.Append, decoded *ingest.Decoded, err 
 	}
 	decoded = joinDecoded(e.decoded)
 	a = log.Append{Txn: tx.ID, After: tx.dependencies, Reserve: tx.UsesReserve(), Attachment: decoded, Batches: tx.joinBatches(e.rounds)}
+	var definitions []log.PartitionBatch
 	if len(tx.catalogRecords) > 0 {
-		var definitions []log.PartitionBatch
-		definitions, err = encodeDefinitions(tx.catalogRecords, now)
+		if definitions, err = encodeDefinitions(tx.catalogRecords, now); err != nil {
+			return a, nil, err
+		}
 		a.Batches = append(definitions, a.Batches...)
 	}
+	if r := tx.request; r != nil {
+		r.firstOfRows, r.firstOfBatches = len(definitions), len(a.Batches)
+		a.Batches, a.Expect = append(a.Batches, r.Batches...), r.Expect
+	}
+	mark, err := tx.markBatches()
+	a.Batches = append(a.Batches, mark...)
 	return a, decoded, err
+}
+
+// markBatches returns the batch of tx.Mark, or nil. A commit that frees space on a full disk does without a mark that cannot be made.
+func (tx *Tx) markBatches() ([]log.PartitionBatch, error) {
+	if tx.Mark == nil {
+		return nil, nil
+	}
+	mark, err := tx.Mark()
+	switch {
+	case err == nil:
+		return []log.PartitionBatch{mark}, nil
+	case tx.UsesReserve():
+		return nil, nil
+	}
+	return nil, err
 }
 
 // joinDecoded concatenates the decoded rows of several pieces of a commit. It keeps their columnar form (Decoded.Columns) only if all pieces

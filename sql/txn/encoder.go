@@ -53,7 +53,7 @@ type encoder struct {
 func (tx *Tx) encodeAhead() {
 	// Encoding ahead needs the commit's time. It is also given up if the transaction has rows of a temporary table, which never enter the log,
 	// or rows that ALTER TABLE has copied, whose records the commit marks. Revised says that a change was replaced or undone after its encoding.
-	if tx.CommitTime.IsZero() || tx.writesTemporary || len(tx.rewritten) > 0 || tx.changes.Revised() {
+	if tx.CommitTime.IsZero() || tx.writesTemporary || len(tx.rewritten) > 0 || tx.changes.Revised() || tx.request != nil {
 		tx.dropLoadEncoder()
 		return
 	}
@@ -132,8 +132,12 @@ func (e *encoder) start(finishing bool) (err error) {
 			return err
 		}
 	}
-	if e.next, err = p.read(e.tx.changes, e.next); err != nil {
-		return err
+	// The records of a request are one piece, so that each learns its place in the append.
+	p.changes, p.stored, p.request = p.changes[:0], p.stored[:0], e.tx.request
+	for first := true; first || p.request != nil && e.next < e.tx.Count(); first = false {
+		if e.next, err = p.read(e.tx.changes, e.next); err != nil {
+			return err
+		}
 	}
 	// A commit in memory needs a new record encoder for each piece, because the piece's decoded rows are kept. A commit that has spilled to
 	// disk reuses the record encoder of an earlier piece, and compresses its batches.
@@ -230,6 +234,13 @@ func (tx *Tx) writeBulk(ctx context.Context, k log.Bulk, now time.Time) error {
 		return err
 	}
 	if err := e.finish(); err != nil {
+		return err
+	}
+	mark, err := tx.markBatches()
+	if err == nil && mark != nil {
+		err = k.Write(ctx, mark)
+	}
+	if err != nil {
 		return err
 	}
 	return k.Flush(ctx)

@@ -38,30 +38,22 @@ func (r StaleRevision) Error() string {
 	return fmt.Sprintf("the key's current revision is %d", int64(r))
 }
 
-// AppendEvent appends an event to a keyed stream and sets its revision, which is its sequence number within its key. An event whose id is
-// already stored is a duplicate and is not appended. If a duplicate's content differs from the stored event's, it is kept as a rejected
-// record.
+// AppendEvent appends an event to a keyed stream and sets its revision, which is its sequence number within its key. An event that is already
+// stored under its id is a duplicate and is not appended.
 //
-// AppendEvent fails with 23505 if the event states a revision other than the next, or if the transaction states a condition and has both new
-// events and duplicates. It fails with 54000 if the key, the id or the tags are too large, and it returns the errors of lock waits.
+// AppendEvent fails with 23505 if another event has the id, if the event states a revision other than the next, or if the transaction
+// states a condition and has both new events and duplicates. It fails with 54000 if the key, the id or the tags are too large, and it
+// returns the errors of lock waits.
 func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	conditional := !event[stream.Events.Revision].IsNull()
 	receipt, err := tx.AppendIfNew(ctx, stream, event, timeout)
-	if err == nil {
-		err = tx.noteEvent(ctx, stream.AsTable(), event, receipt, conditional)
-	}
-	if err != nil || !receipt.Rejected {
-		return receipt, err
-	}
-	rejection, err := ingest.RejectedEvent(stream, event, receipt, tx.partitions()(stream.Topic))
 	if err != nil {
 		return receipt, err
 	}
-	return receipt, tx.Write(Change{Relation: ingest.Rejections, New: rejection})
+	return receipt, tx.noteEvent(ctx, stream.AsTable(), event, receipt, conditional)
 }
 
-// AppendIfNew is like AppendEvent, but silently skips an event whose id is already stored. Such a duplicate is not kept as a rejected
-// record, and does not conflict with the transaction's new events.
+// AppendIfNew is like AppendEvent, but a duplicate does not conflict with the transaction's new events.
 func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
 	table := stream.AsTable()
 	// This check cannot wait for Write. The ids of erased events are still stored, so the event could be skipped as a duplicate.
@@ -103,18 +95,18 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 	switch {
 	case err != nil:
 		return ingest.Receipt{}, err
-	case bytes.HasPrefix(stored, head): // An event of the same key has the id, so this one is a duplicate.
+	case bytes.HasPrefix(stored, head): // An event of the same key has the id, so this one must be a duplicate.
 		repeated, err := tx.isRepeated(ctx, table, stored, event)
 		if err != nil {
 			return ingest.Receipt{}, err
 		}
-		// repeated says that both events also have the same content. The stream's option decides whether other content is an error. Indexes[0] is
-		// the unique index of event ids.
-		if !repeated && table.Options[catalog.ReusedIDOption] == "refuse" {
-			return ingest.Receipt{}, tx.conflictAt(ctx, table, table.Indexes[0].Name, current, "another event in %q has the same id", table.Name)
+		if !repeated { // Indexes[0] is the unique index of event ids.
+			e := errs.New(errs.Conflict, "another event in %q has the same id: %w", table.Name, StaleRevision(current))
+			e = e.WithDetail("Current revision: %d.", current).WithHint("Retry an event with the same content, and give a new event a new id.")
+			return ingest.Receipt{}, tx.conflict(ctx, table, table.Indexes[0].Name, e)
 		}
 		revision, _, err := row.DecodeKey(stored[len(head):], row.T(row.Int8), false)
-		return ingest.Receipt{Revision: revision.Int(), Duplicate: true, Rejected: !repeated}, err
+		return ingest.Receipt{Revision: revision.Int(), Duplicate: true}, err
 	case stored != nil:
 		return ingest.Receipt{}, tx.conflict(ctx, table, table.Indexes[0].Name, errs.New(errs.Conflict, "an event of another key in %q has the same id", table.Name))
 	case !stated.IsNull() && stated.Int() != current+1:

@@ -50,7 +50,9 @@ func (tx *Tx) limitMemory(maxBytes limit.Bytes) error {
 }
 
 // maySpill reports whether the transaction's changes may go to disk.
-func (tx *Tx) maySpill() bool { return tx.seq.o.Space != nil && !tx.writesTemporary }
+func (tx *Tx) maySpill() bool {
+	return tx.seq.o.Space != nil && !tx.writesTemporary && tx.request == nil
+}
 
 // spill moves the write buffer and the row locks to disk. If it fails because the disk is full, no change is lost, so the transaction can
 // still roll back to a savepoint.

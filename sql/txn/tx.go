@@ -46,6 +46,9 @@ type Tx struct {
 	// CommitTime, unless it is zero, is the time that will be passed to Commit. Bulk inserts can then encode their records before the
 	// commit.
 	CommitTime time.Time
+	// Mark, if it is not nil, returns a batch that becomes a part of the commit's append. It does not make the transaction Dirty.
+	Mark    func() (log.PartitionBatch, error)
+	request *Request // nil unless it writes the records of a client
 
 	changes              *buffer.Buffer
 	buffered             *bufferedLocks // nil if all its locks are in the lock table
@@ -147,7 +150,7 @@ func (tx *Tx) fail(err error) error {
 
 // Dirty reports whether there is something to commit.
 func (tx *Tx) Dirty() bool {
-	return !tx.changes.Empty() || len(tx.catalogRecords)+len(tx.truncated) > 0
+	return !tx.changes.Empty() || len(tx.catalogRecords)+len(tx.truncated) > 0 || tx.request != nil && len(tx.request.Batches) > 0
 }
 
 // Rollback discards the changes and releases the locks. It may be called again. It does nothing to a commit whose outcome is not known yet.
@@ -227,6 +230,9 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 	t, err := tx.submit(ctx, a, decoded)
 	if err != nil {
 		return log.Position{}, err
+	}
+	if tx.request != nil {
+		tx.request.ticket = t
 	}
 	return tx.awaitCommit(ctx, t)
 }

@@ -21,10 +21,7 @@ func (t *Table) appendEvent(ctx context.Context, event row.Row, conflict *Confli
 	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.UniqueViolation && conflict != nil {
 		return nil, nil // ON CONFLICT DO NOTHING
 	}
-	if err == nil && receipt.Rejected && conflict == nil && !t.warned && t.o.Warn != nil {
-		t.warned = true
-		t.o.Warn(codes.UniqueViolation, "an event was not appended to %q, because another event has its id: see the stream's rejected records", t.Relation.Name)
-	}
+	t.Receipt = receipt
 	if err != nil || receipt.Duplicate {
 		t.Skipped++
 		return nil, err

@@ -174,11 +174,32 @@ func (s *Statement) checkParents(ctx context.Context, c *txn.Change, moved row.R
 		mayAwaitCascade := s.unsettled > 0 && errs.Is(err, errs.Constraint)
 		if mayAwaitCascade && (keepsReference(fk, c.Old, r) || keepsReference(fk, moved, r)) {
 			s.postponed = true // The parent is gone, and its cascade to this row is still to come.
+		} else if s.ParentsMayFollow && errs.Is(err, errs.Constraint) {
+			s.awaitsParents = true
 		} else if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// CheckParents fails if a row still lacks the parent that its statement has let follow: see Statement.ParentsMayFollow.
+func (t *Transaction) CheckParents(ctx context.Context) error {
+	if !t.awaitsParents {
+		return nil
+	}
+	s := t.StatementSince(0)
+	immediate := func(deferrable, deferred bool, id delta.RelationID) bool {
+		return !deferrable || !t.defers(id, deferred)
+	}
+	return t.tx.Since(0, func(changes []txn.Change) (err error) {
+		for i := 0; i < len(changes) && err == nil; i++ {
+			change := changes[i]
+			change.Old = nil // an update that keeps the reference is checked too
+			err = s.checkParents(ctx, &change, nil, immediate)
+		}
+		return err
+	})
 }
 
 // keepsReference reports whether a row has the same values in the columns of a foreign key as old, which may be nil.

@@ -65,8 +65,6 @@ type Settings struct {
 	Expr func() *expr.Ctx
 	// Replica, which may be nil, reports whether session_replication_role is replica.
 	Replica func() bool
-	// Warn, which may be nil, sends the client a warning.
-	Warn func(state codes.Code, format string, args ...any)
 }
 
 // Transaction wraps a txn.Tx with the state of its constraints across statements.
@@ -86,6 +84,8 @@ type Transaction struct {
 	// row has lacked its parent meanwhile, so those statements must check all their changes again.
 	unsettled int
 	postponed bool
+	// awaitsParents says that CheckParents has rows to check.
+	awaitsParents bool
 }
 
 // Transaction returns a Transaction that writes in tx.
@@ -117,6 +117,8 @@ type Statement struct {
 	withoutActions bool                // ON DELETE and ON UPDATE actions were not performed
 	// lenient leaves a row as it is if a constraint refuses the ON DELETE action of its foreign key: see EndErasure.
 	lenient bool
+	// ParentsMayFollow lets a row refer to one that a later statement inserts. The owner must call CheckParents after the last of them.
+	ParentsMayFollow bool
 }
 
 // Statement begins a statement.
@@ -140,8 +142,8 @@ type Table struct {
 	Skipped  int64
 	// announced are the kinds of change (insert, update, delete) whose statement-level AFTER triggers Conclude has yet to queue.
 	announced catalog.Event
-	// warned says that the statement has reported a rejected event.
-	warned bool
+	// Receipt is the outcome of the last event that was inserted into a keyed stream.
+	Receipt ingest.Receipt
 }
 
 // Table opens a relation for writing. It fails with 42809 if the relation's rows are computed from other relations.

@@ -18,10 +18,6 @@ const (
 	TagsOption    = "tags"
 )
 
-// ReusedIDOption says what a keyed stream does with an event that has the id of another event of its key. With "reject", the default, the
-// event becomes a rejected record. With "refuse" it is a conflict.
-const ReusedIDOption = "on_reused_id"
-
 // SystemColumnsOption says whether a stream without a key stores the PlaceColumns. It is on for new streams by default.
 const SystemColumnsOption = "system_columns"
 

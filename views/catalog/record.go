@@ -81,6 +81,7 @@ func DecodeRecord(value []byte) (*Record, error) {
 	}
 	if r.Relation != nil {
 		r.Relation.ID, r.Relation.Version = r.ID, r.Version
+		delete(r.Relation.Options, "on_reused_id") // stored definitions may have it, and a dump with it would not load
 	}
 	if r.Type != nil {
 		r.Type.ID = r.ID

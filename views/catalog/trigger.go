@@ -18,6 +18,9 @@ const (
 	OnTruncate
 )
 
+// OnChange is every event that a record can cause.
+const OnChange = OnInsert | OnDelete | OnUpdate
+
 // TriggerEvents lists the single events in the order of their bits.
 var TriggerEvents = []Event{OnInsert, OnDelete, OnUpdate, OnTruncate}
 
@@ -83,6 +86,42 @@ func (r *Relation) TriggerIndex(name string) int {
 // HasTrigger reports whether the relation has a row trigger for one of some events.
 func (r *Relation) HasTrigger(timing TriggerTiming, events Event) bool {
 	return slices.ContainsFunc(r.Triggers, func(t TriggerDef) bool { return t.PerRow && t.Timing == timing && t.Events&events != 0 })
+}
+
+// TriggersOption says whether a relation's triggers guard all its writes ("all", the default). With SQLOnly, the relation also takes the
+// writes that cannot run a trigger: the records of Kafka producers, and the changes of a subscription.
+const (
+	TriggersOption = "triggers"
+	SQLOnly        = "sql_only"
+)
+
+// Fires reports whether the trigger is enabled for a writer. replica is set if session_replication_role is replica.
+func (t *TriggerDef) Fires(replica bool) bool {
+	switch t.Enabled {
+	case "O": // ENABLE, the default
+		return !replica
+	case "R": // ENABLE REPLICA
+		return replica
+	}
+	return t.Enabled == "A" // ENABLE ALWAYS
+}
+
+// FiringTrigger returns a trigger that fires for one of the events, or nil. See Fires for replica.
+func (r *Relation) FiringTrigger(events Event, replica bool) *TriggerDef {
+	for i := range r.Triggers {
+		if t := &r.Triggers[i]; t.Events&events != 0 && t.Fires(replica) {
+			return t
+		}
+	}
+	return nil
+}
+
+// GuardingTrigger is FiringTrigger for a writer that cannot run triggers, and must be refused unless the result is nil.
+func (r *Relation) GuardingTrigger(events Event, replica bool) *TriggerDef {
+	if r.Options[TriggersOption] == SQLOnly {
+		return nil
+	}
+	return r.FiringTrigger(events, replica)
 }
 
 // TriggerColumn returns the name of a column of TriggerRows. side is "old" or "new". place is the index of a column of the relation, or -1

@@ -137,11 +137,7 @@ const tests = {
   },
 
   async 'a rejected record tells why'() {
-    await fetch(address + '/v1/append', {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify({ records: [{ topic: 'clicks', value: { page: '/', ms: 'many' } }] }),
-    })
+    await fetch(process.env.PRODUCER + '/clicks', { method: 'POST', body: JSON.stringify({ page: '/', ms: 'many' }) })
     await page.goto(address + '/relations/public/clicks/rejected')
     await page.locator('pre').getByText('many').waitFor()
     await page.getByRole('button', { name: 'Correct and retry' }).click()

@@ -17,7 +17,9 @@ var relationLevels = map[string]int{
 	catalog.SystemColumnsOption + "=true": log.LevelChecked, mapping.Delimiter: log.LevelChecked,
 	"format=text": log.LevelChecked, "format=csv": log.LevelChecked,
 
-	catalog.ReusedIDOption: log.LevelOwnSettings, catalog.DateOrderOption: log.LevelOwnSettings,
+	catalog.DateOrderOption: log.LevelOwnSettings,
+	// A member of this level ignores the option and lets records pass, so it can be set before the upgrade has ended.
+	catalog.TriggersOption: log.LevelOwnSettings,
 }
 
 // publicationLevels is the same for publications.

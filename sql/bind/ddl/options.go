@@ -59,7 +59,7 @@ var relationOptions = withMapping(map[string]option{
 	catalog.KeyOption:           {kind: optionColumn, kinds: streamOnly},
 	catalog.EventIDOption:       {kind: optionColumn, kinds: streamOnly},
 	catalog.TagsOption:          {kind: optionColumn, kinds: streamOnly},
-	catalog.ReusedIDOption:      {kind: optionText, values: []string{"reject", "refuse"}, kinds: streamOnly},
+	catalog.TriggersOption:      {kind: optionText, values: []string{"all", catalog.SQLOnly}, kinds: tables},
 	catalog.SystemColumnsOption: {kind: optionBool, kinds: streamOnly},
 	"event_time":                {kind: optionColumn, kinds: streamOnly},
 	"watermark":                 {kind: optionInterval, kinds: streamOnly},

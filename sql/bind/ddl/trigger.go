@@ -272,9 +272,6 @@ func (x *alteration) enableTriggers(c *pg.AlterTableCmd) (changed bool, _ error)
 		disabled := c.Subtype == pg.AlterTableType_AT_DisableTrigAll && x.a.o.Catalog.IsReferredTo(x.rel.ID)
 		x.rel.ActionsDisabled, changed = disabled, changed || disabled != x.rel.ActionsDisabled
 	}
-	if mode := triggerModes[c.Subtype]; mode == "A" || mode == "R" {
-		x.out.Notices = append(x.out.Notices, fmt.Sprintf("trigger %q fires for SQL only, not for the rows of a subscription", c.Name))
-	}
 	if !changed && c.Name != "" {
 		return false, missingTrigger(c.Name, x.rel)
 	}

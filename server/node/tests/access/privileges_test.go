@@ -65,8 +65,9 @@ func fillVault(t *testing.T, s *nodetest.Server) *vault {
 		"INSERT INTO vault.cards VALUES (1, 'classified card'); INSERT INTO vault.payments VALUES ('classified payment')",
 		"CREATE USER reader PASSWORD 'secret'; GRANT USAGE ON SCHEMA vault TO reader; GRANT SELECT ON vault.cards TO reader",
 		"GRANT ALL ON ALL TABLES IN SCHEMA vault, public TO barred; REVOKE USAGE ON SCHEMA public FROM PUBLIC")
+	fixture.ProduceValues(t, s.Kafka, "vault.cards", "classified fault")
 	for _, r := range [][3]string{
-		{"POST", "/v1/append", `{"records": [{"topic": "payroll", "key": "k", "value": "classified pay"}, {"topic": "vault.cards", "value": "classified fault"}]}`},
+		{"POST", "/v1/append", `{"records": [{"topic": "payroll", "key": "k", "value": "classified pay"}]}`},
 		{"POST", "/registry/subjects/payroll-value/versions", `{"schema": "{\"type\": \"enum\", \"name\": \"E\", \"symbols\": [\"classified\"]}"}`},
 		{"PUT", "/v1/saved/q", `{"sql": "SELECT 'classified query'"}`},
 		{"POST", "/v1/query", `{"sql": "SELECT 'classified history'"}`},

@@ -89,28 +89,17 @@ func TestOtherEventUnderAStoredID(t *testing.T) {
 	s, c := start(t)
 	nodetest.Exec(t, c, "ALTER TABLE e ADD at timestamptz DEFAULT '2020-01-01'", "ALTER TABLE e ALTER at SET DEFAULT now()", "INSERT INTO e VALUES ('a', '1', 1)")
 	post(t, s, `{"topic": "e", "key": "a", "value": {"id": "1", "n": 1}}`, 200, `"duplicate":true}`)
-	post(t, s, `{"topic": "e", "key": "a", "value": {"id": "1", "n": 2}, "expected_revision": 1}`, 200, `"revision":1,"duplicate":true,"rejected":true`)
-	post(t, s, `{"topic": "e", "key": "b", "value": {"id": "2", "n": 1}}, {"topic": "e", "key": "b", "value": {"id": "2", "n": 3}}`, 200, `"rejected":true`)
-	fixture.MustSucceed(t, produce(t, s, `{"k": "a", "id": "1", "n": 4}`))
-	if answer := fixture.MustAsk(t, s.HTTP, "POST", "/v1/query", `{"sql": "INSERT INTO e VALUES ('a', '1', 5), ('c', '3', NULL), ('c', '3', 6), ('c', '3', NULL)"}`,
-		"Accept", "application/x-ndjson"); !strings.Contains(answer, "another event has its id") {
-		t.Errorf("no warning: %s", answer)
+	post(t, s, `{"topic": "e", "key": "a", "value": {"id": "1", "n": 2}, "expected_revision": 1}`, 409, `"current_revision":1`)
+	post(t, s, `{"topic": "e", "key": "a", "value": {"id": "1"}}`, 409, "has the same id")
+	post(t, s, `{"topic": "e", "key": "b", "value": {"id": "2", "n": 1}}, {"topic": "e", "key": "b", "value": {"id": "2", "n": 3}}`, 409, "has the same id")
+	if refused, ok := errors.AsType[*log.RecordError](produce(t, s, `{"k": "a", "id": "1", "n": 4}`)); !ok || !strings.Contains(refused.Message, "23505") {
+		t.Errorf("a Kafka record that reuses an id: %v", refused)
 	}
-	nodetest.Exec(t, c, "INSERT INTO e VALUES ('a', '1', 7) ON CONFLICT DO NOTHING", "BEGIN; INSERT INTO e VALUES ('a', '1', 8); ROLLBACK", "CALL retry_rejected('e')")
-	const rejected = "SELECT string_agg(n, '' ORDER BY n) FROM (SELECT _value::text::jsonb ->> 'n' AS n FROM e__rejected) r"
-	nodetest.Eventually(t, c, rejected, "23456")
-	nodetest.Expect(t, c, "SELECT k, n FROM e ORDER BY k", "a|1\nb|1\nc|")
-
-	nodetest.Exec(t, c, "ALTER TABLE e SET (on_reused_id = 'refuse')", "INSERT INTO e VALUES ('a', '1', 1)")
-	post(t, s, `{"topic": "e", "key": "a", "value": {"id": "1", "n": 1}}`, 200, `"duplicate":true}`)
-	post(t, s, `{"topic": "e", "key": "a", "value": {"id": "1"}}`, 409, `"current_revision":1`)
+	fixture.MustSucceed(t, produce(t, s, `{"k": "a", "id": "1", "n": 1}`))
 	wantConflict(t, c, "INSERT INTO e VALUES ('a', '1', 9)", 1)
-	if err := produce(t, s, `{"k": "a", "id": "1", "n": 9}`); err == nil {
-		t.Error("a Kafka record has reused an id")
-	}
-	nodetest.Refused(t, c, "CREATE TABLE other (k int) WITH (append_only, key = 'k', on_reused_id = 'refuse')", "22023")
-	awaitErasure(t, c, nodetest.Text(t, c, "SELECT erase_key('e', 'a')"))
-	nodetest.Expect(t, c, rejected, "36")
+	nodetest.Refused(t, c, "INSERT INTO e VALUES ('c', '3', NULL), ('c', '3', 6)", "23505")
+	nodetest.Exec(t, c, "INSERT INTO e VALUES ('a', '1', 1)", "INSERT INTO e VALUES ('a', '1', 7) ON CONFLICT DO NOTHING")
+	nodetest.Expect(t, c, "SELECT k, n, (SELECT count(*) FROM e__rejected) FROM e", "a|1|0")
 }
 
 func TestEventsOfAnAppendKeepTheOrderOfWriting(t *testing.T) {

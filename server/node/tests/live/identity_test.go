@@ -115,7 +115,7 @@ func TestUsersOfAnIdentityProvider(t *testing.T) {
 		}
 	}
 	wantStatus(t, s.HTTP, "POST /v1/tokens", `{"expires": "1h"}`, two.credential, 403, "valid only")
-	wantStatus(t, s.HTTP, "POST /v1/append", `{"records": [{"topic": "orders", "value": {"id": 9}}]}`, two.credential, 403, "use INSERT")
+	wantStatus(t, s.HTTP, "POST /v1/append", `{"records": [{"topic": "orders", "value": {"id": 9}}]}`, two.credential, 403, "row-level security policy")
 	for i := range 100 {
 		one.subscribe(fmt.Sprint("SELECT ", i))
 	}

@@ -68,9 +68,11 @@ var features = []feature{
 	}},
 	{name: "triggers", run: func(x *trial) {
 		x.write(createTable, "CREATE FUNCTION @_mark() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN NEW.v := NEW.v || '!'; RETURN NEW; END$$",
+			"ALTER TABLE @ SET (triggers = 'sql_only')",
 			"CREATE TRIGGER mark BEFORE INSERT ON @ FOR EACH ROW EXECUTE FUNCTION @_mark()", "INSERT INTO @ VALUES (1, 'sql')")
 		x.produce("2", `{"id": 2, "v": "record"}`)
-		x.await("sql!\nrecord", "SELECT v FROM @ ORDER BY id")
+		x.request(x.writer, "POST /v1/append", `{"records": [{"topic": "@", "value": {"id": 3, "v": "http"}}]}`, "position")
+		x.await("sql!\nrecord\nhttp!", "SELECT v FROM @ ORDER BY id")
 	}},
 	{name: "functions in views", run: func(x *trial) {
 		x.write(createStream, "CREATE FUNCTION @_step(s int, n int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN n - s; END'",

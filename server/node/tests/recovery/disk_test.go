@@ -66,7 +66,8 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 			}
 			fixture.WantOutcomes(t, c, "TABLE counted", "0", "INSERT INTO child VALUES (1)", "23503", "INSERT INTO big VALUES (1, 'new')", "", "INSERT INTO child VALUES (1)", "",
 				"SELECT has_table_privilege('reader', 'big', 'SELECT')", "t")
-			fixture.WantAnswer(t, s, "", "POST /v1/append", `{"records": [{"topic": "big", "value": {"id": 2, "v": "produced"}}, {"topic": "big", "value": "bad"}]}`, 200, `"offset":1`)
+			fixture.WantAnswer(t, s, "", "POST /v1/append", `{"records": [{"topic": "big", "value": {"id": 2, "v": "produced"}}]}`, 200, `"position"`)
+			fixture.ProduceValues(t, s.Kafka, "big", "bad")
 			s.Stop(t)
 			fixture.WantOutcomes(t, nodetest.StartWith(t, disk.Config()).Connect(t), "SELECT v FROM big ORDER BY id", "new\nproduced", "TABLE counted", "2",
 				"SELECT count(*) FROM big__rejected", "1")

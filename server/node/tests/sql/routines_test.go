@@ -29,7 +29,7 @@ func TestNoticesAboutRoutines(t *testing.T) {
 		"CREATE FUNCTION changes(text) RETURNS int RETURN 1":                       "",
 		"CREATE FUNCTION lower(int) RETURNS int RETURN 1":                          "",
 		"ALTER TABLE t DISABLE TRIGGER ALL":                                        "stay in force",
-		"ALTER TABLE t ENABLE ALWAYS TRIGGER z":                                    "for SQL only",
+		"ALTER TABLE t ENABLE ALWAYS TRIGGER z":                                    "",
 		"DO 'DECLARE n int; BEGIN SELECT generate_series(1, 2) INTO n; END'":       "more than one row",
 	} {
 		notices = ""

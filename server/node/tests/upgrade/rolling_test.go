@@ -27,7 +27,7 @@ const moduleRoot = "../../../.."
 
 // withClusters has the releases whose clusters upgrade one member at a time, each with the definitions that it cannot read.
 var withClusters = map[string][]string{"2ea9ec983659": newDefinitions, "d78e690ce503": {
-	"CREATE TABLE strict (k text, id text) WITH (append_only, key = 'k', event_id = 'id', on_reused_id = 'refuse')",
+	"CREATE TABLE strict (k text) WITH (triggers = 'sql_only')",
 	"CREATE INDEX ON inserted (int2send(id::int2))"}}
 
 // buildRelease returns the program of a commit: the one that MIRACLEDB_RELEASED_COMMIT names, or else a build from the Git history.
