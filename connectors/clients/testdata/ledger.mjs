@@ -18,6 +18,12 @@ const until = async (holds) => {
 const db = new Client({ url, token, WebSocket })
 await db.query("CREATE TABLE js (account text, id text, amount int) WITH (append_only, key = 'account', event_id = 'id')")
 
+const severities = []
+const warned = new Client({ url, token, WebSocket, onNotice: ({ severity }) => severities.push(severity) })
+await warned.query('DROP TABLE IF EXISTS absent')
+await assert.rejects(warned.query("DO $$BEGIN RAISE WARNING 'look'; RAISE 'stop'; END$$"), { code: 'P0001' })
+assert.deepEqual(severities, ['NOTICE', 'WARNING'])
+
 async function deposit(account, id, amount) {
   for (;;) {
     const [{ revision }] = await db.query('SELECT coalesce(max(_revision), 0) AS revision FROM js WHERE account = $1', [account])

@@ -16,6 +16,14 @@ for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
 os.environ["HTTPS_PROXY"] = url  # which is no proxy, and must not be used for http://
 db = miracledb.Client(url, token=token)
 db.query("CREATE TABLE py (account text, id text, amount int) WITH (append_only, key = 'account', event_id = 'id')")
+notices = []
+warned = miracledb.Client(url, token=token, on_notice=notices.append)
+warned.query("DROP TABLE IF EXISTS absent")
+try:
+    warned.query("DO $$BEGIN RAISE WARNING 'look'; RAISE 'stop'; END$$")
+except miracledb.Error as error:
+    notices.append({"severity": error.code})
+assert [notice["severity"] for notice in notices] == ["NOTICE", "WARNING", "P0001"], notices
 for n in range(2):
     [state] = db.query("SELECT coalesce(max(_revision), 0) AS revision FROM py WHERE account = $1", ["a"])
     db.append([{"topic": "py", "key": "a", "value": {"id": str(n)}, "expected_revision": state["revision"]}])

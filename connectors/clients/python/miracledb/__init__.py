@@ -4,16 +4,17 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import closing
 from typing import cast
 
-from ._api import Answers, AppendOutputBody, ExpectIn, QueryBody, RecordIn
+from ._api import Answers, AppendOutputBody, ExpectIn, QueryBody, QueryNotice, RecordIn
 from ._events import Event, follow_events
 from ._live import Query, follow
-from ._server import Error, Row, Server
+from ._server import Error, Row, Server, log_notice
 
-__all__ = ["Appended", "Client", "Error", "Event", "Expectation", "NewRecord", "Query", "Row"]
+__all__ = ["Appended", "Client", "Error", "Event", "Expectation", "NewRecord", "Notice", "Query", "Row"]
 
 NewRecord = RecordIn
 Expectation = ExpectIn
 Appended = AppendOutputBody
+Notice = QueryNotice
 
 
 class Client:
@@ -21,6 +22,7 @@ class Client:
 
     token is a token or a JWT, or a function that returns one for each request and connection.
     auth is a user and a password. timeout bounds the wait for the answer to a request, in seconds.
+    on_notice gets each warning and notice of a query or an append. By default they go to the logger "miracledb".
     """
 
     def __init__(
@@ -30,8 +32,9 @@ class Client:
         token: str | Callable[[], str] | None = None,
         auth: tuple[str, str] | None = None,
         timeout: float | None = None,
+        on_notice: Callable[[Notice], object] = log_notice,
     ) -> None:
-        self._server = Server([u.rstrip("/") for u in ([url] if isinstance(url, str) else url)], token, auth, timeout)
+        self._server = Server([u.rstrip("/") for u in ([url] if isinstance(url, str) else url)], token, auth, timeout, on_notice)
 
     def query(self, sql: str, params: Sequence[object] = ()) -> list[Row]:
         """Run statements as one transaction, and return the rows of the last."""

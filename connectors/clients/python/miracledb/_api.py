@@ -32,22 +32,8 @@ class PlaceOut(TypedDict):
     duplicate: NotRequired[bool]
     offset: int
     partition: int
-    rejected: NotRequired[bool]
     revision: NotRequired[int]
     topic: str
-
-
-class Problem(TypedDict):
-    code: NotRequired[str]
-    current_revision: NotRequired[int]
-    detail: NotRequired[str]
-    errors: NotRequired[list[ErrorDetail] | None]
-    hint: NotRequired[str]
-    instance: NotRequired[str]
-    position: NotRequired[int]
-    status: NotRequired[int]
-    title: NotRequired[str]
-    type: NotRequired[str]
 
 
 class QueryBody(TypedDict):
@@ -59,6 +45,14 @@ class QueryBody(TypedDict):
     params: NotRequired[list[Any] | None]
     read_only: NotRequired[bool]
     sql: str
+
+
+class QueryNotice(TypedDict):
+    code: NotRequired[str]
+    detail: NotRequired[str]
+    hint: NotRequired[str]
+    message: str
+    severity: str
 
 
 class RecordIn(TypedDict):
@@ -82,6 +76,7 @@ class Answer(TypedDict):
 
 
 class Answers(TypedDict):
+    notices: NotRequired[list[QueryNotice] | None]
     results: list[Answer] | None
 
 
@@ -91,6 +86,21 @@ class AppendInputBody(TypedDict):
 
 
 class AppendOutputBody(TypedDict):
+    notices: NotRequired[list[QueryNotice] | None]
     position: str
     records: list[PlaceOut] | None
     time: str
+
+
+class Problem(TypedDict):
+    code: NotRequired[str]
+    current_revision: NotRequired[int]
+    detail: NotRequired[str]
+    errors: NotRequired[list[ErrorDetail] | None]
+    hint: NotRequired[str]
+    instance: NotRequired[str]
+    notices: NotRequired[list[QueryNotice] | None]
+    position: NotRequired[int]
+    status: NotRequired[int]
+    title: NotRequired[str]
+    type: NotRequired[str]

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 from urllib.request import Request, getproxies, proxy_bypass, urlopen
 from uuid import UUID, uuid4
 
-from ._api import Problem
+from ._api import Problem, QueryNotice
 
 Row = dict[str, Any]
 """A row by column name. Values of bigint and numeric are strings."""
@@ -44,6 +44,12 @@ class Error(Exception):
     ) -> None:
         super().__init__(message)
         self.code, self.hint, self.status, self.current_revision = code, hint, status, current_revision
+
+
+def log_notice(notice: QueryNotice) -> None:
+    """Log a notice of the server, at the level WARNING if that is its severity, and otherwise at INFO."""
+    text = " ".join(part for part in (notice["message"], notice.get("detail"), notice.get("hint")) if part)
+    logger.log(logging.WARNING if notice["severity"] == "WARNING" else logging.INFO, "%s", text)
 
 
 def refusal(status: int, body: bytes) -> Error:
@@ -99,6 +105,7 @@ class Server:
     token: str | Callable[[], str] | None
     auth: tuple[str, str] | None
     timeout: float | None
+    on_notice: Callable[[QueryNotice], object]
 
     def credentials(self) -> dict[str, str]:
         if self.token is not None:
@@ -110,7 +117,15 @@ class Server:
     def post(self, path: str, body: object) -> dict[str, Any]:
         """Send a request to the leader. A proxy may repeat it, so it has a key by which the server runs it once."""
         with self.open(self._leader() + path, dumps(body).encode(), self.timeout) as answer:
-            return dict(json.load(answer))
+            text = answer.read()
+        return self._notify(text)
+
+    def _notify(self, text: bytes) -> dict[str, Any]:
+        """Parse an answer, and hand its notices to the program."""
+        answer = dict(json.loads(text))
+        for notice in answer.get("notices") or ():
+            self.on_notice(notice)
+        return answer
 
     def open(self, url: str, body: bytes | None, timeout: float | None) -> HTTPResponse:
         """Return a successful answer, and raise any other."""
@@ -121,7 +136,10 @@ class Server:
             return cast(HTTPResponse, urlopen(request, timeout=timeout))
         except HTTPError as error:
             with error:
-                raise refusal(error.code, error.read()) from None
+                text = error.read()
+            if error.headers.get_content_type() == "application/problem+json":
+                self._notify(text)
+            raise refusal(error.code, text) from None
 
     def _leader(self) -> str:
         if len(self.urls) == 1:

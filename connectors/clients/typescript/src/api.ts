@@ -20,6 +20,8 @@ export type components = {
             readonly truncated?: boolean;
         };
         readonly Answers: {
+            /** @description the warnings and notices of all statements, in order */
+            readonly notices?: readonly components["schemas"]["QueryNotice"][] | null;
             /** @description one per statement */
             readonly results: readonly components["schemas"]["Answer"][] | null;
         };
@@ -30,6 +32,8 @@ export type components = {
             readonly records: readonly components["schemas"]["RecordIn"][] | null;
         };
         readonly AppendOutputBody: {
+            /** @description what triggers have raised */
+            readonly notices?: readonly components["schemas"]["QueryNotice"][] | null;
             /**
              * @description the append's position in the log, for /v1/wait
              * @example 1/42
@@ -80,14 +84,15 @@ export type components = {
             readonly topic: string;
         };
         readonly PlaceOut: {
-            /** @description the stream had the event's id already, with this revision; the offset stays unused unless it is rejected */
+            /** @description the stream had the event already, with this revision; the offset stays unused */
             readonly duplicate?: boolean;
-            /** Format: int64 */
+            /**
+             * Format: int64
+             * @description -1 if an INSERT or a DELETE has written nothing for the record
+             */
             readonly offset: number;
             /** Format: int32 */
             readonly partition: number;
-            /** @description the duplicate has other content than the stored event, and is kept among the stream's rejected records */
-            readonly rejected?: boolean;
             /**
              * Format: int64
              * @description of an event of a keyed stream
@@ -120,6 +125,8 @@ export type components = {
              * @example https://example.com/error-log/abc123
              */
             readonly instance?: string;
+            /** @description the warnings and notices that preceded the error */
+            readonly notices?: readonly components["schemas"]["QueryNotice"][] | null;
             /**
              * Format: int64
              * @description 1-based character position in the request's sql
@@ -171,6 +178,14 @@ export type components = {
              */
             readonly sql: string;
         };
+        readonly QueryNotice: {
+            readonly code?: string;
+            readonly detail?: string;
+            readonly hint?: string;
+            readonly message: string;
+            /** @example NOTICE */
+            readonly severity: string;
+        };
         readonly RecordIn: {
             /** @description for a keyed stream: no event with all the tags may have arrived after the position */
             readonly expect_no_events?: readonly components["schemas"]["Boundary"][] | null;
@@ -193,6 +208,7 @@ export type components = {
              * @description default: now
              */
             readonly timestamp?: string;
+            /** @description the name of a table or stream, or of a topic */
             readonly topic: string;
             /** @description the value where it is JSON; else a string of its text, also where that is itself a JSON string or null; null: a tombstone */
             readonly value?: unknown;

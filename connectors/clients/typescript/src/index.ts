@@ -7,7 +7,7 @@ import { MiracleError, Server } from './server.js'
 import type { Options, Row } from './server.js'
 
 export { MiracleError }
-export type { Column, Options, Row } from './server.js'
+export type { Column, Notice, Options, Row } from './server.js'
 export type { Event, FollowOptions, Live }
 
 /** A revision or a position. A query returns it as a string. */

@@ -9,6 +9,15 @@ export interface Options {
   WebSocket?: new (url: string, protocols: string[]) => unknown
   /** Replaces JSON.parse for the server's answers, for example to keep all digits of the numbers in json columns. */
   parse?: (text: string) => unknown
+  /** Gets each warning and notice of a query or an append. By default, warnings go to console.warn. */
+  onNotice?: (notice: Notice) => void
+}
+
+/** A message of the server that is not an error. */
+export type Notice = components['schemas']['QueryNotice']
+
+function logWarning({ severity, message, detail, hint }: Notice): void {
+  if (severity === 'WARNING') console.warn(['MiracleDB:', message, detail, hint].filter(Boolean).join(' '))
 }
 
 /** A row by column name. Values of bigint and numeric are strings. */
@@ -103,7 +112,15 @@ export class Server {
 
   /** Sends a request to the leader. A browser repeats it when the connection breaks, so it has a key by which the server runs it once. */
   async post<T>(path: string, body: unknown): Promise<T> {
-    return this.request((await this.leader()) + path, { method: 'POST', body: stringify(body), headers: { 'idempotency-key': newKey() } })
+    const init = { method: 'POST', body: stringify(body), headers: { 'idempotency-key': newKey() } }
+    const answer = await this.request<T>((await this.leader()) + path, init)
+    this.notify(answer as Pick<Problem, 'notices'> | null)
+    return answer
+  }
+
+  private notify(answer: Pick<Problem, 'notices'> | null): void {
+    const { onNotice = logWarning } = this.options
+    for (const notice of answer?.notices ?? []) onNotice(notice)
   }
 
   async request<T>(url: string, init: RequestInit): Promise<T> {
@@ -118,6 +135,7 @@ export class Server {
     if (answer.ok) return answer
     const text = await answer.text()
     const problem: Problem = answer.headers.get('content-type')?.includes('json') ? JSON.parse(text) : {}
+    this.notify(problem)
     const fields = problem.status === 422 ? (problem.errors ?? []).map(({ location, message }) => `${location}: ${message}`) : []
     throw new MiracleError([problem.detail ?? text, ...fields].join('; '), problem.code, problem.hint, answer.status, problem.current_revision)
   }
