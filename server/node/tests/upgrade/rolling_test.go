@@ -197,7 +197,7 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 }
 
 // newDefinitions are refused until every member can read them.
-var newDefinitions = []string{}
+var newDefinitions = []string{"CREATE TABLE strict (k text) WITH (triggers = 'sql_only')"}
 
 func awaitProgress(t *testing.T, writers []*writer) {
 	for _, w := range writers {
