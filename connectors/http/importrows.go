@@ -172,7 +172,7 @@ func execute(ctx context.Context, s sql.Session, text string) (sql.Result, error
 	if err != nil {
 		return nil, err
 	}
-	return s.Execute(ctx, p, nil)
+	return s.ExecuteOnce(ctx, p, nil)
 }
 
 // firstRow runs a statement and returns its first row; nil: it has none.

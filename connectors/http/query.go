@@ -207,7 +207,7 @@ func runStatements(ctx context.Context, s sql.Session, in *queryBody, to taker) 
 		if err != nil {
 			return err
 		}
-		r, err := s.Execute(ctx, p, args)
+		r, err := s.ExecuteOnce(ctx, p, args)
 		if err != nil {
 			return err
 		}
