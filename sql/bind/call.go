@@ -102,10 +102,15 @@ func (c *calling) resolved() (expr.Expr, error) {
 	return call, nil
 }
 
-// refusingGoSyntax is expr.RefusingGoSyntax for new SQL. A stored text, or the body of a routine that exists, may be of an earlier release.
-func (a *analyzer) refusingGoSyntax(f *expr.Func, args []expr.Expr) (*expr.Func, error) {
+// isNewSQL is false for a stored text and for the body of a routine that exists, which may be of an earlier release.
+func (a *analyzer) isNewSQL() bool {
 	inRoutine := a.o.Variables != nil || a.o.sealed
-	if a.stored() || inRoutine && !a.o.newBody {
+	return !a.stored() && (!inRoutine || a.o.newBody)
+}
+
+// refusingGoSyntax is expr.RefusingGoSyntax for new SQL.
+func (a *analyzer) refusingGoSyntax(f *expr.Func, args []expr.Expr) (*expr.Func, error) {
+	if !a.isNewSQL() {
 		return f, nil
 	}
 	return expr.RefusingGoSyntax(f, args)

@@ -216,9 +216,10 @@ func (a *analyzer) column(s *scope, names []string, loc int32) (expr.Expr, error
 // unqualified looks for a column of that name, then for a relation, which means its whole row, and last for a system column.
 func (a *analyzer) unqualified(s *scope, name string, loc int32) (expr.Expr, error) {
 	if e, err := a.innermost(s, name, loc, false); e != nil || err != nil {
-		mayWarn := err == nil && a.o.Warn != nil && a.view == nil
-		if mayWarn && strings.HasPrefix(name, "_") && s.nearest(name).yields {
-			a.o.Warn(codes.Warning, "%q refers to the outer query's column: qualify it to read the stream's system column", name)
+		// A stored text means the outer column, and PostgreSQL's scoping the system column. New SQL may be stored, so it must say which.
+		if err == nil && strings.HasPrefix(name, "_") && a.isNewSQL() && s.nearest(name).yields {
+			return nil, errs.SQL(codes.AmbiguousColumn, "column reference %q is ambiguous", name).At(a.pos(loc)).
+				WithDetail("It could refer to a stream's system column, or to a column of the outer query.").WithHint("Qualify the name.")
 		}
 		return e, err
 	}

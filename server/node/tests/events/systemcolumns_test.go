@@ -43,17 +43,17 @@ func TestSystemColumnsYieldToOtherNames(t *testing.T) {
 	s, c := start(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only)", "CREATE TABLE t (n int, _offset int)", "INSERT INTO s VALUES (1), (1)", "INSERT INTO t VALUES (1, 70)")
 	for query, want := range map[string]string{
-		"SELECT sum(_offset) FROM s, t":                                     "140",
-		"SELECT sum(_offset) FROM t, s":                                     "140",
-		"SELECT sum(_offset) FROM s JOIN s s2 USING (n) JOIN t USING (n)":   "280",
-		"SELECT sum(s._offset) FROM s NATURAL JOIN t":                       "1",
-		"SELECT count(*) FROM s JOIN t USING (n) JOIN t t2 USING (_offset)": "2",
-		"SELECT sum(x) FROM t, s, LATERAL (SELECT _offset x) l":             "140",
-		"SELECT sum(_offset) FROM s AS s (_offset)":                         "2",
-		"SELECT n + 1 AS _timestamp, count(*) FROM s GROUP BY _timestamp":   "2|2",
-		"SELECT count(*) FROM s GROUP BY _position":                         "2",
-		"SELECT (SELECT count(*) FROM s WHERE s._offset < _offset) FROM t":  "2",
-		"SELECT DISTINCT _position::text FROM s, t _position":               "(1,70)",
+		"SELECT sum(_offset) FROM s, t":                                      "140",
+		"SELECT sum(_offset) FROM t, s":                                      "140",
+		"SELECT sum(_offset) FROM s JOIN s s2 USING (n) JOIN t USING (n)":    "280",
+		"SELECT sum(s._offset) FROM s NATURAL JOIN t":                        "1",
+		"SELECT count(*) FROM s JOIN t USING (n) JOIN t t2 USING (_offset)":  "2",
+		"SELECT sum(x) FROM t, s, LATERAL (SELECT _offset x) l":              "140",
+		"SELECT sum(_offset) FROM s AS s (_offset)":                          "2",
+		"SELECT n + 1 AS _timestamp, count(*) FROM s GROUP BY _timestamp":    "2|2",
+		"SELECT count(*) FROM s GROUP BY _position":                          "2",
+		"SELECT (SELECT count(*) FROM s WHERE s._offset < t._offset) FROM t": "2",
+		"SELECT DISTINCT _position::text FROM s, t _position":                "(1,70)",
 	} {
 		nodetest.Expect(t, c, query, want)
 	}
@@ -62,6 +62,7 @@ func TestSystemColumnsYieldToOtherNames(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW v AS SELECT max(_position) FROM s", "CREATE VIEW w AS SELECT _partition FROM s, t")
 	for statement, state := range map[string]string{
 		"SELECT _offset FROM s, s s2":                "42702",
+		"SELECT (SELECT max(_offset) FROM s) FROM t": "42702",
 		"SELECT _offset FROM e, t":                   "42702",
 		"ALTER TABLE s ADD _position text":           "2BP01",
 		"ALTER TABLE s RENAME n TO _position":        "2BP01",
