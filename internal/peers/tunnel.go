@@ -2,12 +2,9 @@ package peers
 
 import (
 	"context"
-	"errors"
 	"net"
 
 	"google.golang.org/grpc"
-
-	"github.com/miracledb/miracledb/internal/errs"
 )
 
 const (
@@ -17,9 +14,6 @@ const (
 	tunnelPiece  = 32 << 10
 	tunnelWindow = 512 << 10
 )
-
-// ErrNoTunnels is the error of a tunnel to a node that has no handler for it.
-var ErrNoTunnels = errs.New(errs.Unsupported, "the node runs an earlier release")
 
 // HandleTunnel accepts the tunnels of a method. accept gets the greeting and this node's end of the tunnel, which it owns unless it returns an
 // error. That error reaches the caller. gone ends when the caller has closed its end.
@@ -51,11 +45,9 @@ func (p *Peers) Tunnel(ctx context.Context, address, method string, greeting []b
 	ctx, cancel := context.WithCancel(ctx)
 	s, err := c.begin(ctx, method, greeting)
 	if err == nil {
-		// The first message says that the tunnel is accepted. The node has been reached, so ErrUnreachable means that it has no handler.
+		// The first message says that the tunnel is accepted.
 		if err = s.RecvMsg(new([]byte)); err != nil {
-			if err = fromStatus(ctx, s, address, err); errors.Is(err, ErrUnreachable) {
-				err = ErrNoTunnels
-			}
+			err = fromStatus(ctx, s, address, err)
 		}
 	}
 	if err != nil {

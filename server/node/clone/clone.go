@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -45,7 +44,6 @@ type Copier struct {
 // Send sends a snapshot as a clone, of which c has the mode's fields. It calls stalled if the receiver stops reading.
 // The stored checksums are verified while the files are sent, because a check beforehand could look like a stall to the receiver.
 func (p Copier) Send(ctx context.Context, s *datadir.Snapshot, c datadir.Clone, write func([]byte) error, stalled func()) error {
-	c.Checked = true
 	both, ctx := errgroup.WithContext(ctx)
 	both.Go(func() error { return s.CheckAll(ctx) })
 	both.Go(func() error { return p.SendFiles(ctx, s, c, write, stalled) })
@@ -137,11 +135,7 @@ func (p Copier) PullBy(ctx context.Context, from log.Member, method string, requ
 		stall.Reset(Stall)
 		return r.take(message)
 	})
-	// A sender of an earlier release has not verified the checksums. That is done here, with the timer stopped, since nothing arrives meanwhile.
-	if err = errors.Join(err, r.finish(err == nil)); err == nil && !r.clone.Checked && stall.Stop() {
-		err = r.check(ctx)
-	}
-	if err != nil {
+	if err = errors.Join(err, r.finish(err == nil)); err != nil {
 		return nil, errors.Join(err, r.fs.RemoveAll(r.dir))
 	}
 	p.Logger.Info("the clone has arrived", "bytes", r.bytes, "after", time.Since(began).Round(time.Millisecond).String())
@@ -217,16 +211,6 @@ func (r *cloneReceiver) advance() (err error) {
 		r.left, r.rest = r.rest[0].Size, r.rest[1:]
 	}
 	return nil
-}
-
-// check verifies the stored checksums of the files that have arrived.
-func (r *cloneReceiver) check(ctx context.Context) error {
-	s := datadir.Snapshot{Image: backup.Image{FS: r.fs, Dir: r.dir}}
-	for _, f := range r.clone.Files {
-		f.Path = filepath.Join(r.dir, f.Path)
-		s.Files = append(s.Files, f)
-	}
-	return s.CheckAll(ctx)
 }
 
 // finish makes the directories durable if the stream has ended well.

@@ -36,8 +36,6 @@ type Clone struct {
 	Gaps   map[string]log.Position `json:"gaps,omitempty"`
 	// Split is the receiver's Meta.Split. It is set if the clone comes from a larger shard.
 	Split log.Split `json:"split,omitzero"`
-	// Checked says that the sender verifies the stored checksums, and ends the stream with an error if one fails. Earlier releases do not.
-	Checked bool `json:"checked,omitempty"`
 	// Files have paths within the data directory.
 	Files []vfs.Extent `json:"files,omitempty"`
 }

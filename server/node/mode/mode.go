@@ -102,7 +102,7 @@ type Parts struct {
 	ViewStopped func(hasPast bool)
 	// Forward appends a batch to one of the node's own topics through the leader.
 	Forward func(ctx context.Context, topic string, batch []byte) error
-	// DialLeader opens a tunnel to the leader for a client of this node. Errors: Unsupported (this node or the leader has no tunnels), Unavailable.
+	// DialLeader opens a tunnel to the leader for a client of this node. Errors: Unsupported (this node has no peers), Unavailable.
 	DialLeader func(context.Context, tunnel.Client) (net.Conn, error)
 	// AskPurges asks all members how far they have purged erased keys. It is nil if the node is alone.
 	AskPurges func(context.Context) []admin.PurgeProgress

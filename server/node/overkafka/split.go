@@ -104,7 +104,6 @@ func (k *kafkaShard) keepSplit(ctx context.Context, request splitRequest) (*kept
 		if c.Split.Uneven, err = k.Runner.CheckSplit(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
-		c.Checked = true
 		kept = &keptSplit{snapshot: s, clone: c, check: sync.OnceValue(func() error { return s.CheckAll(context.WithoutCancel(ctx)) })}
 		k.splits.of[request.Count] = kept
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/peers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node/replica"
 	"github.com/miracledb/miracledb/server/node/tunnel"
@@ -33,8 +32,8 @@ func (p *Set) TunnelToLeader(ctx context.Context, client tunnel.Client) (net.Con
 	defer cancel()
 	for again := true; again; again = p.replica.MayLogIn() == nil && clock.Sleep(ctx, RetryPause) {
 		if leader := p.replica.Leader(); leader.ID != 0 {
-			if c, err := p.openTunnel(ctx, leader, greeting); err == nil || errors.Is(err, peers.ErrNoTunnels) {
-				return c, err
+			if c, err := p.openTunnel(ctx, leader, greeting); err == nil {
+				return c, nil
 			}
 		}
 	}
