@@ -242,8 +242,8 @@ type Database struct {
 	Template         string
 	Owner            string
 	MissingOK, Force bool
-	// Ctype becomes catalog.Database.Ctype. Unsorted is a collation that was asked for and is ignored, with a notice.
-	Ctype, Unsorted string
+	// Ctype becomes catalog.Database.Ctype.
+	Ctype string
 }
 
 // Extensions is CREATE or DROP EXTENSION. Names are the database's extensions afterwards.

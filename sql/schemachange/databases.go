@@ -34,9 +34,6 @@ func (s *Changer) databases(ctx context.Context, st *plan.Database) error {
 		}
 		id := d.id()
 		next := &catalog.Database{ID: id, Name: st.Name, Ctype: st.Ctype}
-		if st.Unsorted != "" {
-			s.notice(codes.SuccessfulCompletion, "texts are ordered by their bytes, not by the locale %q, unless a column or expression has a COLLATE", st.Unsorted)
-		}
 		if st.Owner != "" {
 			to, err := s.roleNamed(s.roles(), plan.RoleName{Name: st.Owner})
 			if err != nil {

@@ -51,3 +51,11 @@ func TestOptionsWithoutAnEffectAreRefused(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v WITH (retention = DEFAULT)"+ungrouped)
 	nodetest.Expect(t, c, optionsOfV, "{}")
 }
+
+func TestDatabaseRefusesAnOrderThatItCannotObey(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	for _, option := range []string{"LOCALE 'en_US.UTF-8'", "LC_COLLATE 'de_DE'", "LOCALE 'C' LOCALE_PROVIDER icu ICU_LOCALE 'sv'"} {
+		nodetest.Refused(t, c, "CREATE DATABASE d "+option, "0A000")
+	}
+	nodetest.Exec(t, c, "CREATE DATABASE d LC_COLLATE 'C.UTF-8' LC_CTYPE 'en_US.UTF-8'")
+}

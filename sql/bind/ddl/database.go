@@ -64,8 +64,9 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 		d.Ctype = ctype
 	}
 	order := cmp.Or(locales["icu_locale"], locales["lc_collate"], locales["locale"])
-	if language, _, _ := strings.Cut(order, "."); language != "C" && language != "POSIX" {
-		d.Unsorted = order // The locale is accepted, but texts are not sorted by it.
+	if language, _, _ := strings.Cut(order, "."); order != "" && language != "C" && language != "POSIX" {
+		return nil, errs.SQL(codes.FeatureNotSupported, "a database cannot order its texts by the locale %q", order).
+			WithHint("Leave the locale out, which orders texts by their bytes, and give columns a COLLATE.")
 	}
 	return d, nil
 }
