@@ -163,7 +163,7 @@ func (a *analyzer) windowsOver(n plan.Node, s *scope, fc *pg.FuncCall) (plan.Nod
 		start := plan.BucketStart(lengths[0], ts)
 		return plan.WithBounds(n, len(n.Columns()), start, plan.ShiftedBy(start, lengths[0])), nil
 	case deduplicateFunction:
-		return deduplicated(n, ts, lengths[0], args[1:]), nil
+		return a.deduplicated(n, ts, lengths[0], args[1:]), nil
 	case "hop":
 		if lengths[1]/lengths[0] > maxHops {
 			return nil, a.at(fc.Location, errs.SQL(codes.ProgramLimitExceeded, "hop puts each row into more than %d windows", maxHops).WithHint("Give a longer slide."))
@@ -231,7 +231,8 @@ func sessions(n plan.Node, ts expr.Expr, gap int64, keys []expr.Expr) plan.Node 
 }
 
 // deduplicated keeps the first row of each id, and then the first row that is at least span later than the last row that it has kept.
-func deduplicated(n plan.Node, ts expr.Expr, span int64, ids []expr.Expr) plan.Node {
+// A row whose ids are all NULL repeats no other.
+func (a *analyzer) deduplicated(n plan.Node, ts expr.Expr, span int64, ids []expr.Expr) plan.Node {
 	boolean := row.T(row.Bool)
 	w := &plan.Window{Output: plan.WithColumn(n, "first", boolean), Input: n, Calls: []plan.WindowCall{{
 		Func:        expr.StartsSpan,
@@ -242,5 +243,12 @@ func deduplicated(n plan.Node, ts expr.Expr, span int64, ids []expr.Expr) plan.N
 		Typ:         boolean,
 	}}}
 	kept := &plan.Filter{Input: w, Cond: plan.ColumnAt(w, len(n.Columns()))}
+	if !a.o.NullIsAnID && len(ids) > 0 {
+		var nulls []expr.Expr
+		for _, id := range ids {
+			nulls = append(nulls, &expr.IsNull{Arg: id})
+		}
+		kept.Cond = &expr.Or{Args: []expr.Expr{kept.Cond, expr.Conjunction(nulls)}}
+	}
 	return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: kept, Exprs: plan.Identity(n)}
 }

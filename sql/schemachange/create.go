@@ -112,17 +112,14 @@ func (s *Changer) keepRepeatedQuery(view *catalog.Relation) {
 	}
 }
 
-// viewSemantics is the newest version of the rules that concerns views and publications.
-const viewSemantics = catalog.WatermarkSemantics
-
 // chooseSemantics returns the version of the rules for a new definition of a materialized view. A replacement with the same query
-// keeps StreamSemantics, because under newer rules it would count as another query.
+// keeps its version from StreamSemantics on, because under newer rules it would count as another query.
 func (s *Changer) chooseSemantics(view *catalog.Relation) catalog.Semantics {
 	old, replaces := s.snapshot().Lookup(view.Schema, view.Name)
-	if replaces && old.Semantics == catalog.StreamSemantics && old.Query == view.Query {
-		return catalog.StreamSemantics
+	if replaces && old.Semantics >= catalog.StreamSemantics && old.Query == view.Query {
+		return old.Semantics
 	}
-	return viewSemantics
+	return s.db.chooseMapping()
 }
 
 // number gives ids to a relation's constraints and indexes that have none.

@@ -112,7 +112,7 @@ func (d *definer) mayRetract(view *catalog.Relation) bool {
 		return false
 	}
 	p := d.programs(d.s.db.o.Catalog.Current())(view)
-	return p != nil && p.MayRetract(viewSemantics)
+	return p != nil && p.MayRetract(catalog.CurrentMapping)
 }
 
 func (d *definer) settledError(view *catalog.Relation, why string) *errs.Error {

@@ -55,7 +55,7 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	var old *catalog.Publication
 	if st.Create {
 		old = &catalog.Publication{ID: d.id(), Database: s.snapshot().Within(), AllTables: st.AllTables, Access: catalog.Access{Owner: owner(s.who().Role.OID)}}
-		old.Semantics, old.Options = viewSemantics, map[string]string{"copy_data": "true"}
+		old.Semantics, old.Options = catalog.WatermarkSemantics, map[string]string{"copy_data": "true"}
 	} else if old, err = s.ownPublication(st.Name); err != nil {
 		return err
 	}

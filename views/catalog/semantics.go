@@ -23,8 +23,8 @@ const (
 	// WatermarkSemantics lets a stream's partition hold back the watermark unless it is really idle, keeps a failing event of a final view
 	// from affecting other events, and corrects right(), jsonpath and the record key of NULL. A cluster uses it from log.LevelOwnSettings on.
 	WatermarkSemantics
-	// ExactSemantics guesses nothing: no partition of a stream is idle unless the stream says so, and an event far ahead of its commit does not
-	// move the watermark. A cluster uses it from log.LevelExact on.
+	// ExactSemantics guesses nothing: no partition of a stream is idle unless the stream says so, an event far ahead of its commit does not
+	// move the watermark, and deduplicate passes rows without an id. A cluster uses it from log.LevelExact on.
 	ExactSemantics
 )
 

@@ -31,3 +31,16 @@ func TestTypesOfOneNameStayApart(t *testing.T) {
 		"CREATE OR REPLACE MATERIALIZED VIEW first AS SELECT min(s::b.size)::text AS x FROM t", "INSERT INTO t VALUES (4, 'm', NULL)")
 	nodetest.Expect(t, c, "TABLE first", "l")
 }
+
+func TestEventsWithoutAnIDRepeatNoOther(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t).Connect(t)
+	const query = "SELECT n FROM deduplicate(e, ts, '1 minute', site, id) WHERE n < 9"
+	nodetest.Exec(t, c, "CREATE TABLE e (n int, site text, id int, ts timestamptz) WITH (append_only, partitions = 1, event_time = 'ts', watermark = '1 second')",
+		"CREATE MATERIALIZED VIEW live AS "+query, "CREATE MATERIALIZED VIEW final WITH (emit = 'on_window_close') AS "+query,
+		`INSERT INTO e SELECT n, site, id, timestamptz '2026-01-01' + n * interval '1 second'
+			FROM (VALUES (1, NULL, NULL), (2, NULL, NULL), (3, NULL, 7), (4, NULL, 7), (5, 'a', 7), (6, 'a', 7), (99, 'a', 8)) v (n, site, id)`)
+	for _, read := range []string{query, "TABLE live", "TABLE final"} {
+		nodetest.Expect(t, c, read+" ORDER BY 1", "1\n2\n3\n5")
+	}
+}
