@@ -34,8 +34,9 @@ func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
 			s.namespaces[r.Namespace.key()].ACL = r.Namespace.ACL.dated(before, Usage, at)
 		}
 	case r.Relation != nil:
-		rel := r.Relation
-		rel.dateAccess(cmp.Or(old.byID.at(r.ID), old.byID.at(rel.Replaces), c.current.Load().byID.at(rel.Replaces), &Relation{}), at)
+		// The relation that this one replaces may have been dropped earlier in the same append.
+		same, replaced, dropped := old.byID.at(r.ID), old.byID.at(r.Relation.Replaces), c.current.Load().byID.at(r.Relation.Replaces)
+		r.Relation.dateAccess(cmp.Or(same, replaced, dropped, &Relation{}), at)
 	}
 }
 
