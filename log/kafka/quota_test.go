@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/miracledb/miracledb/internal/clock"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 )
 

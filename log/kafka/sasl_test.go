@@ -23,7 +23,6 @@ import (
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/testenv"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 )
 
