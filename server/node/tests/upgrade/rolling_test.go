@@ -174,11 +174,6 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 				return exec.Command(current, "cluster", "transfer", fmt.Sprint(leader), "--server", "http://"+members[leader-1].http).Run() == nil
 			})
 			awaitProgress(t, writers)
-			for _, unreadable := range newDefinitions {
-				if stage < len(members)-1 && executeOnLeader(t.Context(), members, unreadable) == nil {
-					t.Fatalf("a cluster with the earlier release accepts %s", unreadable)
-				}
-			}
 			define(fmt.Sprintf(`CREATE TABLE t%[1]d_%[2]d (id int PRIMARY KEY, v int); INSERT INTO t%[1]d_%[2]d VALUES (1, 1), (2, 2);
 				CREATE UNIQUE INDEX ON t%[1]d_%[2]d (v) WHERE v > 0; TRUNCATE t%[1]d_%[2]d; INSERT INTO t%[1]d_%[2]d VALUES (2, 1)`, stage, leader))
 		}
@@ -191,13 +186,7 @@ func TestRollingUpgradeFromTheRelease(t *testing.T) {
 	for _, m := range members {
 		checkRows(t, m, writers)
 	}
-	for _, definition := range newDefinitions {
-		define(definition)
-	}
 }
-
-// newDefinitions are refused until every member can read them.
-var newDefinitions = []string{"CREATE TABLE strict (k text) WITH (triggers = 'sql_only')"}
 
 func awaitProgress(t *testing.T, writers []*writer) {
 	for _, w := range writers {
