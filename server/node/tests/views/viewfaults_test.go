@@ -82,7 +82,8 @@ func TestFaultsReachEveryReader(t *testing.T) {
 	}
 	fixture.WantRows(t, c, "SELECT sum(n) FROM m", "6010")
 	// No sum of the time in between, which lacked a row, is anybody's to see.
-	fixture.WantRows(t, c, fmt.Sprintf("SELECT sum FROM changes('total', since => '%v', follow => false)", good), "6000\n6011\n6010\n6011")
+	fixture.WantRows(t, c, fmt.Sprintf("SELECT _op, sum FROM changes('total', since => '%v', follow => false)", good),
+		"delete|6000\ninsert|6011\ndelete|6011\ninsert|6010")
 	nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", bad))
 	wantFault(t, c, "TABLE total", cause)
 	nodetest.Exec(t, c, "RESET miracledb.as_of")
