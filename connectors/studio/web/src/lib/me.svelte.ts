@@ -18,7 +18,7 @@ export const me = {
   },
   async refresh(): Promise<void> {
     known = await json<Me>('/v1/me')
-    tabs.restore(known.user, known.by !== 'session')
+    tabs.restore(known.user)
   },
   async leave(): Promise<void> {
     tabs.forget()

@@ -9,7 +9,7 @@ export interface Tab {
 }
 
 interface Kept {
-  /** absent in what earlier releases stored */
+  /** absent until the user is known */
   user?: string
   tabs: Tab[]
   current: number
@@ -42,11 +42,11 @@ addEventListener('storage', (e) => {
 const runs = $state<Record<number, Run | undefined>>({})
 
 export const tabs = {
-  /** restore shows the stored tabs if they are this user's, and deletes any others. open says that nobody has to sign in. */
-  restore(user: string, open: boolean): void {
+  /** restore shows the stored tabs if they are this user's, and deletes any others. */
+  restore(user: string): void {
     if (state.user === user) return
     const kept = load()
-    if (kept && (kept.user ? kept.user === user : open)) Object.assign(state, kept)
+    if (kept?.user === user) Object.assign(state, kept)
     else if (kept) this.forget()
     state.user = user
     untouched = !state.tabs.some((t) => t.text)
