@@ -108,7 +108,7 @@ func (d *definer) checkMember(p *catalog.Publication, m *catalog.Member) error {
 		return err
 	}
 	if column := plan.findNullableKeyColumn(); column != nil {
-		d.s.warn(codes.Warning, "the key column %q of %q may be NULL, and the updates and deletes of such rows cannot be told apart: declare it NOT NULL, or add the primary key to key",
+		d.s.warn(codes.Warning, "the key column %q of %q may be NULL, and the publication fails while two rows have the same key: declare it NOT NULL, or add the primary key to key",
 			column.Name, plan.Relation.Name)
 	}
 	return nil
