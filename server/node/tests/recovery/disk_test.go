@@ -51,14 +51,14 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 			s := nodetest.StartWith(t, disk.Config())
 			c := s.Connect(t)
 			nodetest.Exec(t, c, `CREATE TABLE big (id int PRIMARY KEY, v text); CREATE TABLE child (id int PRIMARY KEY REFERENCES big); CREATE TABLE small (id int);
-				CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM big; CREATE ROLE reader; GRANT SELECT ON big TO reader`, loadBig, "INSERT INTO child VALUES (1)")
+				CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM big; CREATE ROLE reader; GRANT SELECT ON big TO reader`, loadBig, "INSERT INTO child VALUES (1)",
+				"ALTER TABLE big SET (keep_topic = false)", "ALTER TABLE child SET (keep_topic = false)", "CREATE TABLE kept AS SELECT 1 AS id")
 			fixture.AwaitBallast(t, s.Data)
 			if err := flushStores(s); err != nil {
 				t.Fatal(err)
 			}
 			disk.KeepFull(t, tc.left)
-			fixture.WantOutcomes(t, c, "INSERT INTO small VALUES (1)", "53100", "CREATE TABLE more (id int)", "53100", "TRUNCATE big CASCADE", "53100",
-				"ALTER TABLE big SET (keep_topic = false); ALTER TABLE child SET (keep_topic = false)", "", tc.statement, "")
+			fixture.WantOutcomes(t, c, "INSERT INTO small VALUES (1)", "53100", "CREATE TABLE more (id int)", "53100", "TRUNCATE kept", "53100", tc.statement, "")
 			fixture.WantAnswer(t, s, "", "GET /v1/health", "", 200, `"ready":true`)
 			until(t, "the table's space is free", func() bool { return bytesBelow(s.Data, "tables", "columnar", "log/partitions") < limit.MiB })
 			until(t, "writes go on", func() bool { return fixture.Outcome(t, c, "INSERT INTO small VALUES (1)") == "" })

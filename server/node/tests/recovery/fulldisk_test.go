@@ -32,7 +32,7 @@ func TestFullDiskTakesWhatFreesSpace(t *testing.T) {
 	}
 	for _, frees := range []string{"ALTER TABLE s SET (retention = '1 day')", "ALTER TABLE s SET (retention = '1 hour')",
 		"ALTER MATERIALIZED VIEW copied SET (retention = '1 hour')", "ALTER PUBLICATION p DROP TABLE s", "DROP PUBLICATION p",
-		"ALTER TABLE t DROP CONSTRAINT t_u_key", "ALTER TABLE t DROP COLUMN w", "DROP INDEX by_sum", "DROP DATABASE other", "DROP MATERIALIZED VIEW sums"} {
+		"ALTER TABLE t SET (keep_topic = false)", "ALTER TABLE t DROP CONSTRAINT t_u_key", "ALTER TABLE t DROP COLUMN w", "DROP INDEX by_sum", "DROP DATABASE other", "DROP MATERIALIZED VIEW sums"} {
 		if got := fixture.Outcome(t, c, frees); got != "" {
 			t.Errorf("%s: %s", frees, got)
 		}
