@@ -94,7 +94,7 @@ type unmetOut struct {
 
 func registerAppend(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "append", Method: http.MethodPost, Path: "/v1/append",
-		Summary: "Append records to tables, streams and topics atomically, with optional conditions", MaxBodyBytes: maxAppend,
+		Summary: "Append records to tables, streams and topics atomically, with optional conditions", MaxBodyBytes: maxAppend, BodyReadTimeout: noBodyTimeout,
 		Description: "The records are one entry of the log, and an INSERT for a table or stream. 400: a record does not fit. " +
 			"409: a condition does not hold. current_revision then has the revision of the key, or errors[].value.actual the actual offset."},
 		func(ctx context.Context, in *appendInput) (*appendOutput, error) {

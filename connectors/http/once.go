@@ -31,6 +31,9 @@ const (
 	// maxKeptAnswer bounds one answer that is kept for a repeat, and maxKeptAnswers all of them. The key outlasts its answer.
 	maxKeptAnswer  = 1 << 20
 	maxKeptAnswers = 16 << 20
+	// noBodyTimeout leaves a slow body to the server's own limit. The body of a request with a key has been read when its route begins, so
+	// nothing would clear the route's deadline, and it would cancel the request.
+	noBodyTimeout = -1
 )
 
 // Repeatable is the part of a request that lets it be sent twice. It is exported because huma looks into such embedded structs only.

@@ -3,10 +3,12 @@ package http_test
 import (
 	"encoding/json"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -123,4 +125,24 @@ func TestKeysOfWritesOutlastAFailover(t *testing.T) {
 		t.Errorf("the repeat: %d %s", status, answer)
 	}
 	nodetest.Expect(t, cluster.Connect(t), "SELECT count(*) FROM t", "1")
+}
+
+func TestRequestWithAKeyMayTakeLong(t *testing.T) {
+	t.Parallel()
+	fixture.MustAsk(t, nodetest.Start(t).HTTP, "POST", "/v1/query", `{"sql": "SELECT pg_sleep(5.5)"}`, "Idempotency-Key", "k")
+}
+
+func TestKeyOfALargeCommitOutlastsARestart(t *testing.T) {
+	config := node.Config{Data: filepath.Join(t.TempDir(), "data")}
+	config.Spill.Transaction = 64 << 10
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (n int)")
+	const insert = `{"sql": "INSERT INTO t SELECT generate_series(1, 20000)"}`
+	fixture.MustAsk(t, s.HTTP, "POST", "/v1/query", insert, "Idempotency-Key", "k")
+	s.Stop(t)
+	s = nodetest.StartWith(t, config)
+	if status, answer := fixture.Ask(s.HTTP, "POST", "/v1/query", insert, "Idempotency-Key", "k"); status != 409 {
+		t.Errorf("the repeat: %d %s", status, answer)
+	}
+	nodetest.Expect(t, s.Connect(t), "SELECT count(*) FROM t", "20000")
 }

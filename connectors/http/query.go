@@ -83,7 +83,7 @@ func registerQuery(api huma.API, o Options) {
 	r := &queries{database: o.Database, catalog: o.Catalog, history: &historian{log: o.Log, commit: o.AppendHistory}}
 	schemas := api.OpenAPI().Components.Schemas
 	huma.Register(api, huma.Operation{OperationID: "query", Method: http.MethodPost, Path: "/v1/query",
-		Summary: "Run SQL", MaxBodyBytes: 16 << 20,
+		Summary: "Run SQL", MaxBodyBytes: 16 << 20, BodyReadTimeout: noBodyTimeout,
 		Description: "With Accept: application/x-ndjson the response streams one line of JSON per event: the columns, rows and stats of each statement. " +
 			"An error is the last line, and sets the response's status if no row was sent before it.",
 		Responses: map[string]*huma.Response{"200": {Description: "the results", Content: map[string]*huma.MediaType{

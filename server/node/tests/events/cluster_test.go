@@ -35,8 +35,11 @@ func (r *racer) try(ctx context.Context, protocol int, key, id string, attempt i
 			return err
 		}
 	}
+	// An attempt with an unknown outcome may have stored the event, and the next would have other content.
 	var seen int
-	if err := r.conn.QueryRow(ctx, "SELECT coalesce(max(_revision), 0) FROM e WHERE k = $1", key).Scan(&seen); err != nil {
+	var stored bool
+	const state = "SELECT coalesce(max(_revision), 0), count(*) FILTER (WHERE id = $2) > 0 FROM e WHERE k = $1"
+	if err := r.conn.QueryRow(ctx, state, key, id).Scan(&seen, &stored); err != nil || stored {
 		return err
 	}
 	value := fmt.Sprintf(`{"k": %q, "id": %q, "n": %d}`, key, id, seen)
