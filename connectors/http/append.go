@@ -186,7 +186,8 @@ func (a *appending) run(ctx context.Context, o *Options, in *appendInput) (_ *ap
 		write = a.insert
 	}
 	out, err := write(ctx, expect)
-	if a.notices = fault.Notices(a.Notices()); err == nil {
+	a.notices = fault.Notices(a.Notices())
+	if err == nil {
 		out.Body.Notices = a.notices
 	}
 	return out, err

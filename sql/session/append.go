@@ -93,7 +93,8 @@ func (a *Append) resolveAndLock(ctx context.Context, names []string) error {
 			if err != nil {
 				return err
 			}
-			if a.targets[name] = t; t.Relation != nil {
+			a.targets[name] = t
+			if t.Relation != nil {
 				relations = append(relations, t.Relation)
 			}
 		}
