@@ -48,7 +48,7 @@ func (c *Content) Bytes() (key, value []byte) {
 		return key, c.ValueBinary
 	case len(c.Value) == 0 || string(c.Value) == "null":
 		return key, nil
-	case json.Unmarshal(c.Value, &text) == nil:
+	case c.Value[0] != '{' && json.Unmarshal(c.Value, &text) == nil: // a failed attempt on each object would cost as much as its decoding
 		return key, []byte(text)
 	}
 	return key, c.Value
