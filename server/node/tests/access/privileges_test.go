@@ -57,15 +57,16 @@ func fillVault(t *testing.T, s *nodetest.Server) *vault {
 	if _, err := s.Database().CreateTopic(t.Context(), "payroll", 1, map[string]string{"miracle.key.index": "true"}); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Exec(t, v.admin, `CREATE USER nobody PASSWORD 'secret'; CREATE USER barred PASSWORD 'secret'; CREATE SCHEMA vault;
+	nodetest.Exec(t, v.admin, `CREATE SCHEMA vault;
 		CREATE TABLE vault.cards (id int PRIMARY KEY, number text, at timestamptz DEFAULT now()); CREATE SEQUENCE vault.serial;
 		CREATE TABLE vault.payments (number text, at timestamptz DEFAULT now()) WITH (append_only, event_time = 'at', watermark = '1 hour');
 		CREATE VIEW vault.plain AS SELECT number FROM vault.cards; CREATE MATERIALIZED VIEW vault.live AS SELECT id, number FROM vault.cards;
 		CREATE MATERIALIZED VIEW vault.stopped AS SELECT number::bigint FROM vault.cards`,
-		"INSERT INTO vault.cards VALUES (1, 'classified card'); INSERT INTO vault.payments VALUES ('classified payment')",
+		"INSERT INTO vault.cards VALUES (1, 'classified card'); INSERT INTO vault.payments VALUES ('classified payment')")
+	fixture.ProduceValues(t, s.Kafka, "vault.cards", "classified fault") // before a password makes Kafka ask for a login
+	nodetest.Exec(t, v.admin, "CREATE USER nobody PASSWORD 'secret'; CREATE USER barred PASSWORD 'secret'",
 		"CREATE USER reader PASSWORD 'secret'; GRANT USAGE ON SCHEMA vault TO reader; GRANT SELECT ON vault.cards TO reader",
 		"GRANT ALL ON ALL TABLES IN SCHEMA vault, public TO barred; REVOKE USAGE ON SCHEMA public FROM PUBLIC")
-	fixture.ProduceValues(t, s.Kafka, "vault.cards", "classified fault")
 	for _, r := range [][3]string{
 		{"POST", "/v1/append", `{"records": [{"topic": "payroll", "key": "k", "value": "classified pay"}]}`},
 		{"POST", "/registry/subjects/payroll-value/versions", `{"schema": "{\"type\": \"enum\", \"name\": \"E\", \"symbols\": [\"classified\"]}"}`},

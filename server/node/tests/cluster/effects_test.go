@@ -29,7 +29,7 @@ func TestEffectsWaitForTheTerm(t *testing.T) {
 	}
 	f := fixture.StartWithRoles(t, node.Config{WebhookHosts: []string{endpoint.Listener.Addr().String()}, Iceberg: iceberg.Config{Catalog: "file://" + lake}})
 	f.CutOff.Store(true)
-	nodetest.Exec(t, f.Connect(t), "CREATE TABLE t (n int PRIMARY KEY)", "INSERT INTO t VALUES (1)",
+	nodetest.Exec(t, f.Connect(t), "SET miracledb.read = session", "CREATE TABLE t (n int PRIMARY KEY)", "INSERT INTO t VALUES (1)",
 		"CREATE PUBLICATION hook FOR TABLE t WITH (webhook = '"+endpoint.URL+"', max_attempts = 1)",
 		"CREATE PUBLICATION lake FOR TABLE t WITH (format = 'iceberg', commit_every = '50 ms')")
 	if time.Sleep(2 * time.Second); requests.Load() > 0 || exported() {

@@ -170,6 +170,6 @@ func TestAgeOfAFollower(t *testing.T) {
 	f.Lead(t)
 	c = f.Connect(t)
 	f.CutOff.Store(true)
-	nodetest.Exec(t, c, "TABLE t", "SET statement_timeout = 100", "SET miracledb.read = latest")
+	nodetest.Exec(t, c, "SET miracledb.read = session", "TABLE t", "SET statement_timeout = 100", "RESET miracledb.read")
 	nodetest.Refused(t, c, "TABLE t", "57014")
 }

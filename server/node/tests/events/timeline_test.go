@@ -65,6 +65,8 @@ func TestTokensOfAnotherRestoredCopy(t *testing.T) {
 			}
 		})
 	}
-	nodetest.Exec(t, c, "SELECT undo_transaction('"+nodetest.Text(t, c, "SELECT _token FROM changes('t', since => '"+tokens[inSQL]+"', follow => false)")+"')")
-	nodetest.Expect(t, c, "TABLE t", "1")
+	nodetest.Exec(t, c, "DELETE FROM t WHERE n = 1")
+	deletion := nodetest.Text(t, c, "SELECT _token FROM changes('t', since => '"+tokens[inSQL]+"', follow => false) WHERE n = 1")
+	nodetest.Exec(t, c, "SELECT undo_transaction('"+deletion+"')")
+	nodetest.Expect(t, c, "SELECT sum(n) FROM t", "3")
 }
