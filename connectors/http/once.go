@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 const (
@@ -45,6 +46,7 @@ type Repeatable struct {
 type once struct {
 	next        http.Handler
 	log         log.Log
+	catalog     *catalog.Catalog
 	createTopic func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error)
 	// loaded is the partition of the stored keys, once they are in written. loading admits one request at a time to read them.
 	loaded  atomic.Pointer[log.Partition]
@@ -63,6 +65,7 @@ type once struct {
 type served struct {
 	key         requestKey
 	request     bodyHash
+	erasures    int // how many the database had when the request began
 	done        chan struct{}
 	at          time.Time
 	status      int
@@ -71,7 +74,7 @@ type served struct {
 }
 
 func newOnce(next http.Handler, api *Options) *once {
-	o := &once{next: next, log: api.Log, createTopic: api.CreateTopic, loading: make(chan struct{}, 1)}
+	o := &once{next: next, log: api.Log, catalog: api.Catalog, createTopic: api.CreateTopic, loading: make(chan struct{}, 1)}
 	o.mu.byKey, o.mu.written.bodies = map[requestKey]*served{}, map[requestKey]bodyHash{}
 	return o
 }
@@ -91,7 +94,7 @@ func (o *once) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	ofBody := sha256.Sum256(body)
 	ofKey := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", caller(ctx), auth.TokenSubject(identity.ClaimsOf(ctx)), r.URL.Path, key))
-	s := &served{done: make(chan struct{}), key: requestKey(ofKey[:]), request: bodyHash(ofBody[:])}
+	s := &served{done: make(chan struct{}), key: requestKey(ofKey[:]), request: bodyHash(ofBody[:]), erasures: len(o.catalog.Erasures())}
 	partition, loadErr := o.load(ctx)
 	switch first := o.begin(s); {
 	case first == s:
@@ -166,7 +169,7 @@ func (o *once) repeat(w http.ResponseWriter, first *served) {
 	o.mu.Lock()
 	body := first.body
 	o.mu.Unlock()
-	if body == nil {
+	if mayHaveErasedRows := len(o.catalog.Erasures()) > first.erasures; body == nil || mayHaveErasedRows {
 		gone := errs.New(errs.Exists, "the request has run already, and its answer is not kept").WithHint("Check its effects before you send it with a new key.")
 		gone.State = codes.TransactionResolutionUnknown
 		fault.Write(w, gone)

@@ -54,6 +54,17 @@ func TestRequestWithAKeyRunsOnce(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT count(*) FROM t WHERE n = 2", "2")
 }
 
+func TestRepeatGetsNoErasedRow(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, name text)", "INSERT INTO t VALUES (1, 'Ann')")
+	fixture.MustAsk(t, s.HTTP, "POST", "/v1/query", `{"sql": "TABLE t"}`, "Idempotency-Key", "k")
+	nodetest.Exec(t, c, "SELECT erase_key('t', 1)")
+	if _, answer := fixture.Ask(s.HTTP, "POST", "/v1/query", `{"sql": "TABLE t"}`, "Idempotency-Key", "k"); !strings.Contains(answer, "08007") {
+		t.Errorf("the repeat: %s", answer)
+	}
+}
+
 // A browser sends a request again after 408, and libraries do after 503.
 func TestCanceledStatementInvitesNoRepeat(t *testing.T) {
 	s := nodetest.Start(t)
