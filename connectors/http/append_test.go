@@ -89,6 +89,31 @@ func TestAppendComputesDefaults(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT sum(n) FROM keyless", "6")
 }
 
+func TestAppendKeepsCompositeValues(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TYPE pair AS (a int, b text)", "CREATE TABLE t (id serial PRIMARY KEY, p pair, q pair DEFAULT ROW((random() * 0)::int, 'd'))")
+	wantAppend(t, s, "", values("t", `{"p": {"a": 1, "b": "x"}}`), 200, "")
+	wantAppend(t, s, "", values("t", `{"id": 2, "p": {}, "q": {"a": 2}}`), 200, "")
+	fixture.ProduceValues(t, s.Kafka, "t", `{"id": 3, "q": {"b": "z"}}`)
+	nodetest.Expect(t, c, "SELECT p::text, q::text FROM t ORDER BY id", "(1,x)|(0,d)\n(,)|(2,)\n|(,z)")
+}
+
+// Only a value that the server has supplied may differ in the repeat of an event.
+func TestRepeatedEventComparesTheValuesThatItStates(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, `CREATE TABLE e (k int, id int, at timestamptz DEFAULT now(), n float8 DEFAULT random()) WITH (append_only, key = 'k', event_id = 'id')`,
+		"INSERT INTO e VALUES (1, 1, '2026-01-01', 5)", "INSERT INTO e VALUES (1, 1, '2026-01-01', 5)", "INSERT INTO e (k, id) VALUES (1, 1)",
+		"INSERT INTO e VALUES (1, 1, DEFAULT, DEFAULT)")
+	nodetest.Refused(t, c, "INSERT INTO e VALUES (1, 1, '2026-01-02', 5)", "23505")
+	nodetest.Refused(t, c, "INSERT INTO e VALUES (1, 1, DEFAULT, 6)", "23505")
+	for value, status := range map[string]int{`"n": 5`: 200, `"n": 6`: 409, `"at": "2026-01-01"`: 200, `"at": "2026-01-02"`: 409, `"n": 5, "at": "2026-01-02"`: 409} {
+		wantAppend(t, s, "", values("e", `{"k": 1, "id": 1, `+value+`}`), status, "")
+	}
+	nodetest.Expect(t, c, "SELECT count(*) FROM e", "1")
+}
+
 func TestAppendFiresTriggers(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)

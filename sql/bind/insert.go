@@ -291,6 +291,9 @@ func (a *analyzer) insertValues(out *plan.Insert, n *pg.InsertStmt, given []targ
 			if err != nil {
 				return err
 			}
+			if item.GetSetToDefault() != nil && !slices.Contains(out.Defaulted, given[i].index) {
+				out.Defaulted = append(out.Defaulted, given[i].index)
+			}
 			if overridden(col, n.Override) && item.GetSetToDefault() != nil { // overrideUser drops it, so it must not draw a value
 				rowOf[i] = &expr.Const{Value: row.Null, Typ: col.Type}
 				continue

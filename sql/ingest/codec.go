@@ -215,8 +215,22 @@ func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
 }
 
 // missingValue is the placeholder for a column with a volatile default that a record has no field for. NULL cannot serve, because it is an
-// ordinary value that SQL may have written. No column has a value of this kind.
-var missingValue = row.NewRecord(nil)
+// ordinary value that SQL may have written. No composite value equals it, because no text has a NUL.
+var missingValue = row.NewRecord([]row.Value{row.NewText("\x00")})
+
+func isMissing(v row.Value) bool {
+	if v.Kind() != row.KindRecord || len(v.List()) != 1 {
+		return false
+	}
+	field := v.List()[0]
+	return field.Kind() == row.KindText && field.Str() == "\x00"
+}
+
+// lacks reports whether a decoded value stands for a missing field. Earlier rules took every composite value for one, and a replay must
+// reject the same records.
+func (c *Codec) lacks(v row.Value) bool {
+	return isMissing(v) || v.Kind() == row.KindRecord && c.Relation.Mapping < catalog.ExactSemantics
+}
 
 // DependsOnOffset reports whether a record's row depends on the offset or the timestamp that the log assigns. Decoding before the append is then not
 // final.

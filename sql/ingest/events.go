@@ -41,6 +41,8 @@ type Event struct {
 	// Row has the revision that the event must get, or NULL.
 	Row        row.Row
 	Boundaries []Boundary
+	// Defaulted are the columns that have got the record's timestamp as their default.
+	Defaulted []int
 	Receipt
 }
 
@@ -52,11 +54,12 @@ type Receipt struct {
 }
 
 // SameEvent reports whether an event repeats an earlier one with its id. It ignores the columns that the server may fill differently each time.
-func SameEvent(stream *catalog.Relation, earlier, event row.Row) bool {
+// defaulted are the columns for which the event's writer has given no value.
+func SameEvent(stream *catalog.Relation, earlier, event row.Row, defaulted []int) bool {
 	for i := range stream.Columns {
 		c := &stream.Columns[i]
-		hasComputedDefault := c.Const == nil && c.Default != ""
-		filledByServer := c.Generated != "" || c.Identity != "" || hasComputedDefault
+		hasComputedDefault := c.Const == nil && c.Default != "" || c.Identity != ""
+		filledByServer := c.Generated != "" || hasComputedDefault && slices.Contains(defaulted, i)
 		if c.Hidden || c.Dropped || filledByServer {
 			continue
 		}
@@ -81,6 +84,12 @@ func (c *Codec) Events(batches []byte, d *Decoded) ([]Event, error) {
 	return events, c.it.Each(batches, func(index int32, r record.Record) error {
 		e := &events[index]
 		e.Row = d.Changes[index].Row
+		for _, column := range c.nowDefaults {
+			i := column.index
+			if now := column.at(r.Timestamp); !e.Row[i].IsNull() && !isMissing(now) && row.CompareTyped(c.schema.Columns[i].Type, e.Row[i], now) == 0 {
+				e.Defaulted = append(e.Defaulted, i)
+			}
+		}
 		for _, h := range r.Headers {
 			if want := e.readCondition(h, &e.Row[c.system.revision]); want != "" {
 				return &log.RecordError{Index: int(index), Message: fmt.Sprintf("header %s is %.100q: want %s", h.Key, h.Value, want)}

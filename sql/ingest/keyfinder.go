@@ -128,7 +128,7 @@ func newKeyReader(rel *catalog.Relation, key []int, compile func(*catalog.Relati
 }
 
 func (k *keyReader) hasKey(found row.Row) bool {
-	return found != nil && !slices.ContainsFunc(k.key, func(i int) bool { return found[i].IsNull() || found[i].Kind() == missingValue.Kind() })
+	return found != nil && !slices.ContainsFunc(k.key, func(i int) bool { return found[i].IsNull() || isMissing(found[i]) })
 }
 
 // read returns a row with as much of a record's key as can be found.
@@ -163,7 +163,7 @@ func (k *keyReader) search(r record.Record) row.Row {
 	found, ofKey := make(row.Row, len(m.schema.Columns)), make(row.Row, len(m.schema.Columns))
 	if v, err := m.read(&r, 0, true); err == nil {
 		for i, value := range v.Row {
-			if value.Kind() != missingValue.Kind() {
+			if !isMissing(value) {
 				found[i] = row.Own(value)
 			}
 		}

@@ -113,7 +113,7 @@ func (m *mappingDecoder) matchKeyToRow(into row.Row, r *record.Record) (mismatch
 		return KeysUnjudged
 	}
 	for _, i := range m.Relation.Key {
-		if given := v.Row[i]; !given.IsNull() && given.Kind() != missingValue.Kind() && row.CompareTyped(m.schema.Columns[i].Type, given, into[i]) != 0 {
+		if given := v.Row[i]; !given.IsNull() && !m.lacks(given) && row.CompareTyped(m.schema.Columns[i].Type, given, into[i]) != 0 {
 			return mismatchMark
 		}
 	}

@@ -238,12 +238,12 @@ func (m *mappingDecoder) decodeChange(r record.Record, at Place, anyJSON bool) (
 		return into, false, ""
 	}
 	for _, i := range m.Relation.Key {
-		if into[i].Kind() == missingValue.Kind() {
+		if m.lacks(into[i]) {
 			into[i] = row.Null // the record's key may have it
 		}
 	}
 	for _, i := range m.volatileDefaults {
-		if into[i].Kind() == missingValue.Kind() && !m.leavesDefaults {
+		if m.lacks(into[i]) && !m.leavesDefaults {
 			if isNow(m.Relation.Columns[i].Default) {
 				return nil, false, "column \"" + m.schema.Columns[i].Name + "\" is missing and cannot hold the record's timestamp"
 			}

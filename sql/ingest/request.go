@@ -91,7 +91,7 @@ func (c *Codec) Request(r record.Record) (out Requested, _ error) {
 	for i := range rel.Columns {
 		column := &rel.Columns[i]
 		statesRevision := rel.Events != nil && i == rel.Events.Revision && !into[i].IsNull()
-		if statesRevision || !column.Hidden && !column.Dropped && column.Generated == "" && into[i].Kind() != missingValue.Kind() {
+		if statesRevision || !column.Hidden && !column.Dropped && column.Generated == "" && !isMissing(into[i]) {
 			out.Columns = append(out.Columns, i)
 		}
 	}

@@ -16,7 +16,9 @@ type Insert struct {
 	Source  Node
 	// Defaults has one expression per column of Table that the source does not give (nil: NULL).
 	Defaults []expr.Expr
-	Conflict *OnConflict
+	// Defaulted are those of Columns for which a row of VALUES says DEFAULT.
+	Defaulted []int
+	Conflict  *OnConflict
 	// Checks are those of the view that the rows are written through.
 	Checks []ViewCheck
 	// Policies are what row security demands of the new rows.

@@ -161,6 +161,7 @@ func (s *frame) insertRows(ctx context.Context, p *prepared, st *plan.Insert, c 
 		checkFinalRow = func(r row.Row) error { return s.checkPolicies(ctx, st.Table, c.policies, ectx, r, forNewRow) }
 	}
 	appended := s.appendedTo(st)
+	w.noteDefaulted(st.Columns, st.Defaulted)
 	inspectsEachRow := appended != nil || conflict != nil || c.returning != nil || len(c.checks)+len(c.policies) > 0
 	canBatch := !inspectsEachRow && len(p.calls.Routines) == 0 && !c.callsRoutines
 	l := loader{w: w, columns: st.Columns, defaults: c.defaults}
@@ -252,6 +253,19 @@ func (s *frame) eachSourceRow(ctx context.Context, p *prepared, c *compiledWrite
 func (w *writer) assemble(columns []int, defaults []expr.Evaluator, in row.Row) (row.Row, error) {
 	r := make(row.Row, len(w.Relation.Columns))
 	return r, w.assembleInto(r, columns, defaults, in)
+}
+
+// noteDefaulted sets Defaulted for the rows that follow. They have values for some columns, but those of explicit are the word DEFAULT.
+func (w *writer) noteDefaulted(columns, explicit []int) {
+	if w.Relation.Events == nil {
+		return
+	}
+	w.Defaulted = slices.Clone(explicit)
+	for i := range w.Relation.Columns {
+		if !slices.Contains(columns, i) {
+			w.Defaulted = append(w.Defaulted, i)
+		}
+	}
 }
 
 // assembleInto is like assemble, but fills r, which must contain only NULLs.

@@ -149,6 +149,7 @@ func (s *frame) copyIntoTable(st *plan.Copy, defaults []expr.Evaluator, ectx *ex
 	if err := s.fireBeforeStatement(w, st); err != nil {
 		return copyTarget{}, err
 	}
+	w.noteDefaulted(st.Columns, nil)
 	l := &loader{w: w, columns: st.Columns, defaults: defaults}
 	// Input rows that have all columns in the table's order are inserted without being copied, unless user code must see each row separately.
 	inPlace := len(st.Columns) == len(w.Relation.Columns) && slices.IsSorted(st.Columns) && !l.isObserved()

@@ -132,6 +132,7 @@ func (s *frame) mergeRow(ctx context.Context, w *writer, m *mergeAction, r row.R
 		}
 	}
 	if m.Do == plan.MergeInsert {
+		w.noteDefaulted(m.columns, nil)
 		full, err := w.assemble(m.columns, m.defaults, given)
 		if err == nil {
 			_, err = w.Insert(ctx, full, nil)

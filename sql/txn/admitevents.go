@@ -193,7 +193,7 @@ func (tx *Tx) assignRevisions(ctx context.Context, p relationBatch, isOneCommand
 	for i := range p.events {
 		e := &p.events[i]
 		conditional := !e.Row[table.Events.Revision].IsNull() || len(e.Boundaries) > 0
-		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, tx.seq.o.ProducerTimeout)
+		e.Receipt, err = tx.assignRevision(ctx, table, e.Row, e.Defaulted, tx.seq.o.ProducerTimeout)
 		// In a Kafka batch, only two kinds of events can make up an unsafe request: a duplicate that has a condition, and a new event that
 		// has none and so may rely on the duplicate's. These are the cases in which conditional equals e.Duplicate. A new event with its own
 		// condition is checked by itself, and nothing relies on a duplicate without a condition.

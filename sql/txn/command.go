@@ -61,7 +61,7 @@ func (tx *Tx) checkCommand(ctx context.Context) error {
 }
 
 // isRepeated reports whether an event has the same content as the earlier event with its id. key is the earlier event's key in the heap.
-func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byte, event row.Row) (bool, error) {
+func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byte, event row.Row, defaulted []int) (bool, error) {
 	earlier, own := tx.Own(table.ID, key)
 	if !own {
 		earlier, own = tx.producedEvents[Resource{table.ID, string(key)}]
@@ -72,7 +72,7 @@ func (tx *Tx) isRepeated(ctx context.Context, table *catalog.Relation, key []byt
 			return false, err
 		}
 	}
-	return ingest.SameEvent(table.Stream, earlier, event), nil
+	return ingest.SameEvent(table.Stream, earlier, event, defaulted), nil
 }
 
 // readEvent returns the event that another transaction has appended at key. The caller has locked the event's id and found it in use, so

@@ -39,14 +39,14 @@ func (r StaleRevision) Error() string {
 }
 
 // AppendEvent appends an event to a keyed stream and sets its revision, which is its sequence number within its key. An event that is already
-// stored under its id is a duplicate and is not appended.
+// stored under its id is a duplicate and is not appended. defaulted is as in ingest.SameEvent.
 //
 // AppendEvent fails with 23505 if another event has the id, if the event states a revision other than the next, or if the transaction
 // states a condition and has both new events and duplicates. It fails with 54000 if the key, the id or the tags are too large, and it
 // returns the errors of lock waits.
-func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
+func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event row.Row, defaulted []int, timeout time.Duration) (ingest.Receipt, error) {
 	conditional := !event[stream.Events.Revision].IsNull()
-	receipt, err := tx.AppendIfNew(ctx, stream, event, timeout)
+	receipt, err := tx.AppendIfNew(ctx, stream, event, defaulted, timeout)
 	if err != nil {
 		return receipt, err
 	}
@@ -54,13 +54,13 @@ func (tx *Tx) AppendEvent(ctx context.Context, stream *catalog.Relation, event r
 }
 
 // AppendIfNew is like AppendEvent, but a duplicate does not conflict with the transaction's new events.
-func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event row.Row, timeout time.Duration) (ingest.Receipt, error) {
+func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event row.Row, defaulted []int, timeout time.Duration) (ingest.Receipt, error) {
 	table := stream.AsTable()
 	// This check cannot wait for Write. The ids of erased events are still stored, so the event could be skipped as a duplicate.
 	if err := tx.checkNotErased(&Change{Relation: table, New: event}); err != nil {
 		return ingest.Receipt{}, err
 	}
-	receipt, err := tx.assignRevision(ctx, table, event, timeout)
+	receipt, err := tx.assignRevision(ctx, table, event, defaulted, timeout)
 	if err != nil || receipt.Duplicate {
 		return receipt, err
 	}
@@ -70,7 +70,7 @@ func (tx *Tx) AppendIfNew(ctx context.Context, stream *catalog.Relation, event r
 // assignRevision locks the key and the id of an event, and writes the key's next revision (sequence number) into the event. If the key
 // already has an event with that id, it returns that event's revision in a receipt marked Duplicate. table is the stream's definition as a
 // table (Relation.AsTable).
-func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event row.Row, timeout time.Duration) (_ ingest.Receipt, err error) {
+func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event row.Row, defaulted []int, timeout time.Duration) (_ ingest.Receipt, err error) {
 	e, head := table.Events, rows.HeadEntry(table, event)
 	var id []byte
 	if e.ID >= 0 && !event[e.ID].IsNull() {
@@ -96,7 +96,7 @@ func (tx *Tx) assignRevision(ctx context.Context, table *catalog.Relation, event
 	case err != nil:
 		return ingest.Receipt{}, err
 	case bytes.HasPrefix(stored, head): // An event of the same key has the id, so this one must be a duplicate.
-		repeated, err := tx.isRepeated(ctx, table, stored, event)
+		repeated, err := tx.isRepeated(ctx, table, stored, event, defaulted)
 		if err != nil {
 			return ingest.Receipt{}, err
 		}

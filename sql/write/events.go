@@ -17,7 +17,7 @@ func (t *Table) appendEvent(ctx context.Context, event row.Row, conflict *Confli
 	if conflict != nil {
 		add = t.tx.AppendIfNew
 	}
-	receipt, err := add(ctx, t.Relation, event, t.wait)
+	receipt, err := add(ctx, t.Relation, event, t.Defaulted, t.wait)
 	if e, ok := errors.AsType[*errs.Error](err); ok && e.State == codes.UniqueViolation && conflict != nil {
 		return nil, nil // ON CONFLICT DO NOTHING
 	}

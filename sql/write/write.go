@@ -142,6 +142,8 @@ type Table struct {
 	Skipped  int64
 	// announced are the kinds of change (insert, update, delete) whose statement-level AFTER triggers Conclude has yet to queue.
 	announced catalog.Event
+	// Defaulted are the columns of a keyed stream to which the statement gives no values.
+	Defaulted []int
 	// Receipt is the outcome of the last event that was inserted into a keyed stream.
 	Receipt ingest.Receipt
 }
