@@ -70,14 +70,17 @@ func (p *Procedures) erasureStates(wanted func(*catalog.Erasure) bool) (list []e
 	return list
 }
 
-// unreached returns the copies that may still have data of an erased key. The query history is none once its earlier entries have expired.
+// unreached returns the copies that may still have data of an erased key. A topic is none once it is deleted, and the query history
+// once its earlier entries have expired.
 func (p *Procedures) unreached(e *catalog.Erasure) []catalog.Copy {
 	return slices.DeleteFunc(append([]catalog.Copy{}, e.Unreached...), func(c catalog.Copy) bool {
-		if c.Kind != catalog.QueryHistory {
+		topic, exists := p.o.Log.Topic(c.Name)
+		switch {
+		case c.Kind == catalog.PublishedTopic:
+			return !exists && !slices.ContainsFunc(p.o.Log.Topics(), func(t log.Topic) bool { return (&catalog.Member{Topic: c.Name}).MayWrite(t.Name) })
+		case c.Kind != catalog.QueryHistory:
 			return false
-		}
-		topic, ok := p.o.Log.Topic(c.Name)
-		if !ok {
+		case !exists:
 			return true
 		}
 		partition := log.Partition{Topic: topic.ID}

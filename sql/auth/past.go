@@ -58,16 +58,27 @@ func (w *Subject) joined(inheriting bool) map[uint32]log.Position {
 	return since
 }
 
-// heldSince returns the Position from which an ACL has given the role a privilege, or never. joined is the result of Subject.joined.
-func (w *Subject) heldSince(acl catalog.ACL, right catalog.Right, joined map[uint32]log.Position) log.Position {
+// heldSince returns the Position from which an ACL has given the role a privilege, or never. A grant that has ended counts if another one
+// had begun by then. joined is the result of Subject.joined.
+func (w *Subject) heldSince(acl catalog.ACL, ended []catalog.EndedGrant, right catalog.Right, joined map[uint32]log.Position) log.Position {
 	since := never
+	count := func(to uint32, from log.Position) {
+		if to == catalog.Everybody || w.inherits[to] {
+			since = earlier(since, later(from, later(joined[to], w.Role.Since)))
+		}
+	}
 	for _, g := range acl {
-		if g.Rights&right != 0 && (g.To == catalog.Everybody || w.inherits[g.To]) {
-			since = earlier(since, later(g.Since, later(joined[g.To], w.Role.Since)))
+		if g.Rights&right != 0 {
+			count(g.To, g.Since)
 		}
 	}
 	if at, ok := joined[readAllData]; ok && (right == catalog.Select || right == catalog.Usage) {
 		since = earlier(since, at)
+	}
+	for _, g := range slices.Backward(ended) {
+		if !g.Until.Less(since) {
+			count(g.To, g.Since)
+		}
 	}
 	return since
 }
@@ -89,20 +100,79 @@ func (w *Subject) ReadsSince(snap *catalog.Snapshot, r *catalog.Relation) log.Po
 		}
 	}
 	joined := w.joined(true)
-	since = later(since, later(w.selectsSince(r, joined), r.FilteredSince))
-	if !w.Bypasses(r) { // Any membership may have brought a policy.
-		for _, at := range joined {
-			since = later(since, at)
+	since = later(since, w.selectsSince(r, joined))
+	since = later(since, w.filteredSince(snap, r, map[filter]bool{}))
+	// The owner of a view needs neither of the next two privileges for the view's inputs.
+	if d, ok := snap.DatabaseByID(DatabaseOf(r)); ok && w.May(&d.Access, catalog.ClassDatabase, catalog.Connect) {
+		since = later(since, w.heldSince(d.Grants(catalog.ClassDatabase), d.Ended, catalog.Connect, joined))
+	}
+	if at := w.reachesSince(snap, r, joined); at != never {
+		since = later(since, at)
+	}
+	return since
+}
+
+// reachesSince returns the Position from which the role has had USAGE on each schema in which a relation was, or never.
+func (w *Subject) reachesSince(snap *catalog.Snapshot, r *catalog.Relation, joined map[uint32]log.Position) log.Position {
+	usesSince := func(ns *catalog.Namespace) log.Position {
+		if ns == nil {
+			return never
+		}
+		return w.heldSince(ns.Grants(catalog.ClassSchema), ns.Ended, catalog.Usage, joined)
+	}
+	ns, _ := snap.In(DatabaseOf(r)).Namespace(r.Schema)
+	since := usesSince(ns)
+	for _, move := range slices.Backward(r.Moves) {
+		if move.At.Less(since) {
+			break
+		}
+		since = earlier(move.At, usesSince(snap.NamespaceByID(move.From)))
+		if since == move.At {
+			break
 		}
 	}
-	// The owner of a view needs neither of the next two privileges for the view's inputs.
-	id := DatabaseOf(r)
-	if d, ok := snap.DatabaseByID(id); ok && w.May(&d.Access, catalog.ClassDatabase, catalog.Connect) {
-		since = later(since, w.heldSince(d.Grants(catalog.ClassDatabase), catalog.Connect, joined))
+	return since
+}
+
+// filter is a relation as one role reads it.
+type filter struct {
+	role     uint32
+	relation delta.RelationID
+}
+
+// filteredSince returns the Position of the last change of anything that decides which stored rows the role sees in a relation: its policies
+// or its query, the views and routines that those use, and the roles as which they run. A read of the past applies today's definitions to the
+// rows of that time, so it must not go back further.
+func (w *Subject) filteredSince(snap *catalog.Snapshot, r *catalog.Relation, seen map[filter]bool) log.Position {
+	if seen[filter{w.Role.OID, r.ID}] {
+		return log.Position{}
 	}
-	if ns, ok := snap.In(id).Namespace(r.Schema); ok {
-		if at := w.heldSince(ns.Grants(catalog.ClassSchema), catalog.Usage, joined); at != never {
+	seen[filter{w.Role.OID, r.ID}] = true
+	since := r.FilteredSince
+	follow := func(reader *Subject, inputs []delta.RelationID, text string) {
+		if catalog.CalledIn(text) != nil {
+			since = later(since, snap.Refiltered())
+		}
+		for _, id := range inputs {
+			if in, ok := snap.ByID(id); ok {
+				since = later(since, reader.filteredSince(snap, in, seen))
+			}
+		}
+	}
+	if r.Enabled { // Any membership may have brought a policy, or the ownership that bypasses them.
+		since = later(since, r.OwnedSince)
+		for _, at := range w.joined(true) {
 			since = later(since, at)
+		}
+		for _, p := range r.Policies {
+			follow(w, p.DependsOn, p.Using)
+		}
+	}
+	if r.Kind == catalog.View {
+		follow(w, r.DependsOn, r.Query) // with security_invoker
+		database, _ := snap.DatabaseByID(DatabaseOf(r))
+		if owner := w.Roles.Subject(r.OwnerID(), database); owner != nil {
+			follow(owner, r.DependsOn, r.Query)
 		}
 	}
 	return since
@@ -118,13 +188,13 @@ func (w *Subject) hasReadACL(r *catalog.Relation) bool {
 
 // selectsSince returns the Position from which the role has had SELECT on a relation, or else on all the columns that it may select.
 func (w *Subject) selectsSince(r *catalog.Relation, joined map[uint32]log.Position) log.Position {
-	since := w.heldSince(r.Grants(r.Class()), catalog.Select, joined)
+	since := w.heldSince(r.Grants(r.Class()), r.Ended, catalog.Select, joined)
 	if since != never {
 		return since
 	}
 	var columns []log.Position
 	for i := range r.Columns {
-		if at := w.heldSince(r.Columns[i].ACL, catalog.Select, joined); at != never {
+		if at := w.heldSince(r.Columns[i].ACL, r.Ended, catalog.Select, joined); at != never {
 			columns = append(columns, at)
 		}
 	}
@@ -145,12 +215,13 @@ func (w *Subject) MemberSince(role uint32) log.Position {
 
 // CallsSince returns the Position from which the role has been able to call a routine in its present form. A SECURITY DEFINER routine reads
 // no earlier state for the role.
-func (w *Subject) CallsSince(r *catalog.Routine) log.Position {
+func (w *Subject) CallsSince(snap *catalog.Snapshot, r *catalog.Routine) log.Position {
 	since := w.MemberSince(r.OwnerID())
 	if w.Owns(&r.Access) {
 		return since
 	}
-	return later(since, later(r.Since, w.heldSince(r.Grants(catalog.ClassFunction), catalog.Execute, w.joined(true))))
+	since = later(since, later(r.Since, snap.Refiltered()))
+	return later(since, w.heldSince(r.Grants(catalog.ClassFunction), nil, catalog.Execute, w.joined(true)))
 }
 
 // ReadsSince returns the Position from which a statement may read the past, given all that it reads. Rows that are never changed or deleted

@@ -44,16 +44,15 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 	isErased := func(r *catalog.Relation) bool { return r.ID == rel.ID || r.Of == rel.ID }
 	kept := map[delta.RelationID]string{} // for each derived relation, why it is not computed again, or ""
 	derived := slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool { return !slices.ContainsFunc(snap.WithSources(r), isErased) })
+	targets := s.db.o.Catalog.SentTo(rel)
 	for _, r := range derived {
 		kept[r.ID] = d.keptAs(r)
 		for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == r.ID }) {
-			e.NoteUnreached("published topic", m.Topic)
-			e.NoteUnreached("export", m.Table)
-			if p := snap.PublicationByID(m.Publication); p.Endpoint != "" {
-				e.NoteUnreached("webhook", p.Name)
-				e.NoteUnreached("published topic", p.Options["dead_letter_topic"])
-			}
+			targets = append(targets, snap.Targets(m)...)
 		}
+	}
+	for _, to := range targets {
+		e.NoteUnreached(to.Kind, to.Name)
 	}
 	for _, r := range derived {
 		if kept[r.ID] != "" {

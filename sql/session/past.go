@@ -45,7 +45,7 @@ func (s *Session) mayReadRejected(p *prepared) error {
 // been able to call it. It returns the function that lifts the limit.
 func (s *Session) limitPastOfDefiner(r *catalog.Routine) (lift func()) {
 	outer := s.routines.callsSince
-	for _, since := range []log.Position{s.who().CallsSince(r), s.identify().session.MemberSince(s.who().Role.OID)} {
+	for _, since := range []log.Position{s.who().CallsSince(s.db.o.Catalog.Current(), r), s.identify().session.MemberSince(s.who().Role.OID)} {
 		if s.routines.callsSince.Less(since) {
 			s.routines.callsSince = since
 		}

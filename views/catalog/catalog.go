@@ -34,6 +34,7 @@ type Catalog struct {
 		skippedErasures []*Erasure
 		layouts         map[log.TopicID][]Layout
 		gaps            map[log.TopicID]log.Position
+		topics          map[log.TopicID]topicPast
 	}
 }
 
@@ -62,7 +63,7 @@ func New(system ...*Relation) *Catalog {
 	for _, r := range system {
 		s.put(r)
 	}
-	c.mu.system, c.mu.history = system, newHistory()
+	c.mu.system, c.mu.history, c.mu.topics = system, newHistory(), map[log.TopicID]topicPast{}
 	c.current.Store(s)
 	return c
 }
@@ -132,6 +133,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	}
 	s.position = p
 	c.dateAccess(old, s, r, p)
+	c.noteTopicPast(s, r)
 	if r.Prune != nil {
 		c.mu.history.prune(r.Prune)
 		return s, nil
@@ -190,7 +192,7 @@ type Snapshot struct {
 	nextID           delta.RelationID
 	// partials and shardedPartials are the ids of the two tables in which shards exchange the partial results of views, or 0.
 	partials, shardedPartials delta.RelationID
-	position                  log.Position
+	position, refiltered      log.Position
 	prunes                    int
 	compile                   func(*Relation) (Program, error)
 	// database is the database in which names are resolved. If scoped is set, lists contain only that database's objects: see In.
@@ -445,6 +447,16 @@ func (s *Snapshot) Namespaces() []*Namespace {
 func (s *Snapshot) Namespace(name string) (*Namespace, bool) {
 	n, ok := s.namespaces[nameIn(s.database, name, "")]
 	return n, ok
+}
+
+// NamespaceByID returns a schema, or nil.
+func (s *Snapshot) NamespaceByID(id delta.RelationID) *Namespace {
+	for _, n := range s.namespaces {
+		if n.ID == id {
+			return n
+		}
+	}
+	return nil
 }
 
 // System returns an error if the relation is a system catalog, which users may not write.

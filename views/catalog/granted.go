@@ -2,47 +2,100 @@ package catalog
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 )
 
 // This file dates privileges, because a grant opens no rows that were gone before it. The dates are not stored: each start computes them
 // from the catalog's records, so they are the Positions of the commits, and cover the grants of every release.
 
+// Dates are the Positions of the changes to a relation that may have shown a role more rows or columns than before.
+type Dates struct {
+	// FilteredSince is the last change of its row security, or of a plain view's query, options or owner.
+	FilteredSince log.Position
+	// OwnedSince is the last change of its owner.
+	OwnedSince log.Position
+	// NarrowedAt is the first Position at which it has had fewer columns than its records, or zero.
+	NarrowedAt log.Position
+	// Moves are its latest changes of schema, oldest first.
+	Moves []Move
+}
+
+// Move says when a relation has left a schema. From is 0 if that is not remembered.
+type Move struct {
+	From delta.RelationID
+	At   log.Position
+}
+
+// EndedGrant is a span of the log in which a role has had a privilege.
+type EndedGrant struct {
+	To           uint32
+	Since, Until log.Position
+}
+
+// maxRemembered bounds the ended grants and the moves of an object. Forgetting one only shortens a role's past.
+const maxRemembered = 64
+
+// Refiltered returns the Position of the last change that may alter what a routine returns for the same rows. A routine may name any other
+// routine or view, so this is one Position for all of them.
+func (s *Snapshot) Refiltered() log.Position { return s.refiltered }
+
 // dateAccess sets the dates in the definition that the record r has added to the snapshot old, which has made it s. The caller holds mu.
 func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
+	committed := c.current.Load()
 	switch {
-	case r.Dropped:
 	case r.Routine != nil:
 		r.Routine.Since = at
+		if before := old.Routine(r.ID); before != nil && (r.Dropped || !r.Routine.computesAlike(before)) {
+			s.refiltered = at
+		}
+	case r.Dropped:
+		if before := old.byID.at(r.ID); before != nil && before.Kind == View {
+			s.refiltered = at
+		}
 	case r.Database != nil:
-		before := ClassDatabase.Default(r.Database.OwnerID())
+		before := &Access{Owner: r.Database.Owner}
 		if d, ok := old.DatabaseByID(r.ID); ok {
-			before = d.Grants(ClassDatabase)
+			before = &d.Access
 		}
-		r.Database.ACL = r.Database.ACL.dated(before, Connect, at)
-	case r.Namespace != nil:
-		var before ACL
-		for _, n := range c.current.Load().namespaces {
-			if n.ID == r.ID {
-				before = n.Grants(ClassSchema)
-			}
+		r.Database.date(before, ClassDatabase, Connect, at)
+	case r.Namespace != nil && r.Namespace.ACL != nil:
+		before := &Access{ACL: ACL{}}
+		if n := committed.NamespaceByID(r.ID); n != nil {
+			before = &n.Access
 		}
-		if r.Namespace.ACL != nil {
-			s.namespaces[r.Namespace.key()].ACL = r.Namespace.ACL.dated(before, Usage, at)
-		}
+		s.namespaces[r.Namespace.key()].date(before, ClassSchema, Usage, at)
 	case r.Relation != nil:
+		rel := r.Relation
 		// The relation that this one replaces may have been dropped earlier in the same append.
-		same, replaced, dropped := old.byID.at(r.ID), old.byID.at(r.Relation.Replaces), c.current.Load().byID.at(r.Relation.Replaces)
-		r.Relation.dateAccess(cmp.Or(same, replaced, dropped, &Relation{}), at)
+		before := cmp.Or(old.byID.at(r.ID), old.byID.at(rel.Replaces), committed.byID.at(rel.Replaces), &Relation{})
+		rel.dateAccess(before, at)
+		if before.ID != 0 && before.Schema != rel.Schema {
+			rel.noteMove(committed.namespaces[nameIn(before.Database, before.Schema, "")], at)
+		}
+		if earlier := c.mu.topics[rel.Topic].declared; before.ID == 0 && earlier != nil && rel.IsTableOrStream() && rel.isNarrowerThan(earlier) {
+			rel.NarrowedAt = at
+		}
+		if rel.FilteredSince == at || rel.Kind == View && before.ID != 0 && before.key() != rel.key() {
+			s.refiltered = at
+		}
 	}
+}
+
+// computesAlike reports whether two versions of a routine differ in no more than notes and grants.
+func (r *Routine) computesAlike(other *Routine) bool {
+	a, b := *r, *other
+	a.Since, a.RoutineNotes, a.ACL = b.Since, b.RoutineNotes, b.ACL
+	return reflect.DeepEqual(a, b)
 }
 
 // dateAccess sets the dates of a new definition from those of the definition before it, which is empty for a new relation.
 func (r *Relation) dateAccess(before *Relation, at log.Position) {
-	r.ACL = r.ACL.dated(before.Grants(ClassRelation), Select, at)
+	r.date(&before.Access, ClassRelation, Select, at)
 	r.Columns = slices.Clone(r.Columns)
 	for i := range r.Columns {
 		var was ACL
@@ -52,11 +105,13 @@ func (r *Relation) dateAccess(before *Relation, at log.Position) {
 		r.Columns[i].ACL = r.Columns[i].ACL.dated(was, Select, at)
 	}
 
-	r.FilteredSince = before.FilteredSince
+	r.Dates = before.Dates
 	if before.ID != 0 && !r.filtersAlike(before) {
 		r.FilteredSince = at
 	}
-	r.NarrowedAt = before.NarrowedAt
+	if before.ID != 0 && r.OwnerID() != before.OwnerID() {
+		r.OwnedSince = at
+	}
 	isRewrittenStream := r.Kind == Stream && before.ID != 0 && before.ID != r.ID
 	if r.NarrowedAt.IsZero() && (isRewrittenStream || slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Dropped })) {
 		r.NarrowedAt = at
@@ -65,10 +120,41 @@ func (r *Relation) dateAccess(before *Relation, at log.Position) {
 
 // filtersAlike reports whether r shows no rows that the definition before it hid from a role with SELECT.
 func (r *Relation) filtersAlike(before *Relation) bool {
-	if r.Kind == View && r.Query != before.Query {
+	if r.Kind == View && (r.Query != before.Query || r.OwnerID() != before.OwnerID() || !maps.Equal(r.Options, before.Options)) {
 		return false
 	}
 	return !before.Enabled || reflect.DeepEqual(r.Security, before.Security)
+}
+
+// isNarrowerThan reports whether the records of an earlier declaration over r's topic may have fields for which r has no column.
+func (r *Relation) isNarrowerThan(earlier *Relation) bool {
+	return !earlier.NarrowedAt.IsZero() || slices.ContainsFunc(earlier.Columns, func(c Column) bool { return !c.Hidden && r.ColumnIndex(c.Name) < 0 })
+}
+
+// noteMove adds a move from a schema, which is nil if the same append has created it.
+func (d *Dates) noteMove(from *Namespace, at log.Position) {
+	move := Move{At: at}
+	if from != nil {
+		move.From = from.ID
+	}
+	d.Moves = slices.Concat(d.Moves, []Move{move})
+	if len(d.Moves) > maxRemembered {
+		d.Moves = d.Moves[1:]
+		d.Moves[0].From = 0
+	}
+}
+
+// date sets the dates of a privilege in the grants that follow those of before.
+func (a *Access) date(before *Access, class Class, right Right, at log.Position) {
+	was := before.Grants(class)
+	a.ACL, a.Ended = a.ACL.dated(was, right, at), slices.Clip(before.Ended)
+	for _, g := range was {
+		stays := func(now Grant) bool { return now.To == g.To && now.Rights&right != 0 }
+		if g.Rights&right != 0 && !slices.ContainsFunc(a.Grants(class), stays) {
+			a.Ended = append(a.Ended, EndedGrant{To: g.To, Since: g.Since, Until: at})
+		}
+	}
+	a.Ended = a.Ended[max(0, len(a.Ended)-maxRemembered):]
 }
 
 // dated returns a copy of the ACL whose grants of a privilege have their Since: that of the grantee in the ACL before, or else at.

@@ -26,6 +26,8 @@ type Prune struct {
 	// Vacated are the names that stopped naming a relation by Until, through a drop, rename or rewrite, and that a query of an existing
 	// relation may look up.
 	Vacated []VacatedName `json:"vacated,omitempty"`
+	// SentTo is Catalog.SentTo, by the ids of the topics.
+	SentTo map[string][]Copy `json:"sent_to,omitempty"`
 }
 
 // VacatedName says when a name last stopped naming a relation.
@@ -41,7 +43,7 @@ func (c *Catalog) NewPrune(ids []delta.RelationID, until log.Position) *Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h, now := &c.mu.history, c.current.Load()
-	p := &Prune{IDs: ids, Until: maxPosition(until, h.pruned), Next: now.nextID}
+	p := &Prune{IDs: ids, Until: maxPosition(until, h.pruned), Next: now.nextID, SentTo: c.listSent()}
 	inUse := map[string]bool{}
 	for r := range now.byID.all() {
 		inUse[r.Name] = true

@@ -182,10 +182,8 @@ type Relation struct {
 	Since log.Position `json:"-"`
 	// RowsSince is the append that a store must have for its rows to fit this definition. It is Since, unless the append only added an index.
 	RowsSince log.Position `json:"-"`
-	// FilteredSince is the Position of the last change of its row security, or of a plain view's query. NarrowedAt is the first Position at
-	// which a column was dropped or a stream was rewritten, or zero. A Catalog sets both.
-	FilteredSince log.Position `json:"-"`
-	NarrowedAt    log.Position `json:"-"`
+	// Dates say how far back a grant on the relation reaches. A Catalog sets them.
+	Dates `json:"-"`
 	// Database is the relation's database, or 0 for DatabaseName.
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"` // namespace: public, pg_catalog...

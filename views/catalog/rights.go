@@ -128,6 +128,8 @@ type Access struct {
 	// Owner is a role's OID. 0 stands for FirstRole.
 	Owner uint32 `json:"owner,omitempty"`
 	ACL   ACL    `json:"acl,omitzero"`
+	// Ended are the latest grants, by Grant.Since's privilege, that have been revoked. A Catalog sets it.
+	Ended []EndedGrant `json:"-"`
 }
 
 // FirstRole owns every object that records no owner, such as the objects from before roles existed.

@@ -102,6 +102,7 @@ func TestAGrantOpensNoDeletedRow(t *testing.T) {
 		"assumed":   {"CREATE ROLE g#;" + grant + "g#", user + "ALTER ROLE # NOINHERIT; GRANT g# TO #; ALTER ROLE # SET role = g#"},
 		"alldata":   {user, "GRANT pg_read_all_data TO #"},
 		"usage":     {user + grant + "#; REVOKE USAGE ON SCHEMA s# FROM PUBLIC", "GRANT USAGE ON SCHEMA s# TO #"},
+		"moved":     {user + grant + "#; CREATE SCHEMA x#", "ALTER TABLE s#.t SET SCHEMA x#; ALTER TABLE x#.t SET SCHEMA s#"},
 		"policy":    {user + grant + "#; ALTER TABLE s#.t ENABLE ROW LEVEL SECURITY", "ALTER TABLE s#.t DISABLE ROW LEVEL SECURITY"},
 		"bypass":    {user + grant + "#; ALTER TABLE s#.t ENABLE ROW LEVEL SECURITY", "ALTER ROLE # BYPASSRLS"},
 	}
@@ -182,6 +183,84 @@ func TestThePastThroughViewsAndFunctions(t *testing.T) {
 	}
 	nodetest.Exec(t, admin, "ALTER TABLE t OWNER TO ann")
 	wantAsOf(t, ann, before, "SELECT min(name) FROM t", "classified")
+}
+
+// A read of the past applies today's definitions. In each case, the view v# hides a row until it is deleted, and after removes the filter.
+func TestAChangedFilterOpensNoDeletedRow(t *testing.T) {
+	const (
+		hides     = "CREATE FUNCTION f#(int) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RETURN $1 = 1; END';"
+		shows     = "CREATE OR REPLACE FUNCTION f#(int) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RETURN true; END'"
+		secured   = "ALTER TABLE t# ENABLE ROW LEVEL SECURITY; GRANT SELECT ON t# TO PUBLIC;"
+		byID      = secured + "CREATE POLICY p ON t# USING (id = 1);"
+		invoked   = "CREATE VIEW v# WITH (security_invoker) AS TABLE t#"
+		inner     = "CREATE VIEW i# AS SELECT * FROM t# WHERE id = 1;"
+		widened   = "CREATE OR REPLACE VIEW i# AS TABLE t#"
+		ofAnother = "CREATE ROLE o#; CREATE VIEW v# AS TABLE t#; ALTER VIEW v# OWNER TO o#"
+	)
+	s := nodetest.Start(t)
+	admin := s.Connect(t)
+	nodetest.Exec(t, admin, "CREATE USER ann PASSWORD 'secret'")
+	ann := fixture.ConnectAs(t, s, "ann")
+	for name, c := range map[string]struct{ before, after string }{
+		"inner":    {inner + "CREATE VIEW v# AS TABLE i#", widened},
+		"function": {hides + "CREATE VIEW v# AS SELECT * FROM t# WHERE f#(id)", shows},
+		"nested":   {hides + "CREATE FUNCTION g#(int) RETURNS boolean LANGUAGE sql AS 'SELECT f#($1)'; CREATE VIEW v# AS SELECT * FROM t# WHERE g#(id)", shows},
+		"definer":  {inner + "CREATE FUNCTION d#() RETURNS SETOF text SECURITY DEFINER LANGUAGE sql AS 'SELECT name FROM i#'; CREATE VIEW v# AS SELECT d#() AS name", widened},
+		"policy":   {hides + secured + "CREATE POLICY p ON t# USING (f#(id));" + invoked, shows},
+		"constant": {"CREATE VIEW i# AS SELECT 1 AS most; GRANT SELECT ON i# TO ann;" + secured + "CREATE POLICY p ON t# USING (id <= (TABLE i#));" + invoked, "CREATE OR REPLACE VIEW i# AS SELECT 2 AS most"},
+		"invoker":  {byID + invoked, "ALTER VIEW v# SET (security_invoker = false)"},
+		"owner":    {byID + ofAnother, "ALTER VIEW v# OWNER TO miracledb"},
+		"bypass":   {byID + ofAnother, "ALTER ROLE o# BYPASSRLS"},
+		"takeover": {byID + ofAnother, "ALTER TABLE t# OWNER TO o#"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			own := strings.NewReplacer("#", name).Replace
+			nodetest.Exec(t, admin, own("CREATE TABLE t# (id int PRIMARY KEY, name text)"), own(c.before), own("GRANT SELECT ON v# TO ann"),
+				own("INSERT INTO t# VALUES (1, 'kept'), (2, 'classified')"))
+			before, query := s.Log.End(), own("SELECT min(name) FROM v#")
+			nodetest.Exec(t, admin, own("DELETE FROM t# WHERE id = 2"))
+			wantAsOf(t, ann, before, query, "kept")
+			nodetest.Exec(t, admin, own(c.after))
+			changed := s.Log.End()
+			nodetest.Exec(t, admin, own("UPDATE t# SET name = 'new'"))
+			wantAsOf(t, ann, before, query, "42501")
+			wantAsOf(t, ann, changed, query, "kept")
+		})
+	}
+}
+
+func TestAccessWithoutABreakKeepsThePast(t *testing.T) {
+	s := nodetest.Start(t)
+	admin := s.Connect(t)
+	nodetest.Exec(t, admin, `CREATE USER ann PASSWORD 'secret'; CREATE ROLE readers; CREATE TABLE t (id int PRIMARY KEY); GRANT SELECT ON t TO ann;
+		CREATE SCHEMA other; GRANT USAGE ON SCHEMA other TO ann`, "INSERT INTO t VALUES (1)")
+	before := s.Log.End()
+	nodetest.Exec(t, admin, "DELETE FROM t")
+	for _, steps := range [][]string{
+		{"BEGIN; REVOKE ALL ON t FROM ann; GRANT SELECT ON t TO ann; COMMIT"},
+		{"GRANT USAGE ON SCHEMA public TO ann", "REVOKE USAGE ON SCHEMA public FROM PUBLIC"},
+		{"GRANT CONNECT ON DATABASE miracledb TO ann", "REVOKE CONNECT ON DATABASE miracledb FROM PUBLIC"},
+		{"GRANT readers TO ann", "GRANT SELECT ON t TO readers", "REVOKE SELECT ON t FROM ann"},
+		{"ALTER TABLE t SET SCHEMA other", "ALTER TABLE other.t SET SCHEMA public"},
+	} {
+		nodetest.Exec(t, admin, steps...)
+		wantAsOf(t, fixture.ConnectAs(t, s, "ann"), before, "TABLE t", "1")
+		wantTopic(t, s, "ann", "t", true)
+	}
+	nodetest.Exec(t, admin, "REVOKE SELECT ON t FROM readers", "GRANT SELECT ON t TO ann")
+	wantTopic(t, s, "ann", "t", false)
+}
+
+func TestANarrowerDeclarationOpensNoFormerColumn(t *testing.T) {
+	s := nodetest.Start(t)
+	admin := s.Connect(t)
+	nodetest.Exec(t, admin, "CREATE USER ann PASSWORD 'secret'")
+	for name, columns := range map[string]string{"narrower": "id int", "alike": "id int, pay text"} {
+		own := strings.NewReplacer("#", name).Replace
+		nodetest.Exec(t, admin, own("CREATE TABLE # (id int, pay text) WITH (append_only, keep_topic)"), own("INSERT INTO # VALUES (1, 'classified')"),
+			own("DROP TABLE #"), own("CREATE TABLE # ("+columns+") WITH (append_only)"), own("GRANT SELECT ON # TO ann"))
+		wantTopic(t, s, "ann", name, name == "alike")
+	}
 }
 
 func TestRecordsNeedAGrantFromBeforeTheyWereLost(t *testing.T) {

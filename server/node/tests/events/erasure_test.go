@@ -208,6 +208,22 @@ func TestErasureNamesCopies(t *testing.T) {
 	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW minutes") // it differs from a replay
 }
 
+func TestErasureNamesTheTopicsOfEarlierPublications(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW v AS TABLE t", "INSERT INTO t VALUES (1)",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'first')", "CREATE PUBLICATION q FOR TABLE v WITH (topic = 'viewed')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM first, viewed", "1")
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (topic = 'second')", "DROP PUBLICATION p", "DROP MATERIALIZED VIEW v")
+	s.Stop(t)
+	c = nodetest.StartOn(t, s.Data).Connect(t)
+	id := nodetest.Text(t, c, "SELECT erase_key('t', 1)")
+	unreached := "SELECT string_agg(u->>'name', ' ' ORDER BY u->>'name') FROM jsonb_array_elements(erasure_status(" + id + ")->'unreached') u"
+	nodetest.Expect(t, c, unreached, "first second viewed")
+	nodetest.Exec(t, c, "DROP FOREIGN TABLE first, second, viewed")
+	nodetest.Eventually(t, c, "SELECT erasure_status("+id+")->>'complete'", "true")
+}
+
 func TestErasureSparesOtherKeys(t *testing.T) {
 	s, c := start(t)
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW input AS SELECT k FROM e", "CREATE MATERIALIZED VIEW recent WITH (retention = '1 day') AS SELECT k FROM input",
