@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/commits"
@@ -69,7 +70,7 @@ type flusher struct {
 
 	// working guards the fields from here through obsolete. The flusher holds it for each step. The committer holds it while it writes large
 	// batches directly to their segments (once.go).
-	working sync.Mutex
+	working iolock.Mutex
 	stores  map[log.Partition]*segment.Store
 	touched map[log.Partition]*segment.Store // the stores that the next flush must visit
 	// unclaimed has the partition directories that recovery has found on disk but not in the snapshot. Their first batches came after the snapshot.
