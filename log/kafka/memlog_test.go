@@ -285,7 +285,7 @@ func (l *memLog) Members() []log.Member                                         
 func (l *memLog) Shared() log.SharedLog                                            { panic("Shared") }
 func (l *memLog) ReportSkipped(*log.Entry, log.TopicID)                            { panic("ReportSkipped") }
 func (l *memLog) PositionOfGivenUp(log.Partition, int64) (log.Position, error)     { panic("GivenUp") }
-func (l *memLog) End() log.Position                                                { panic("End") }
+func (l *memLog) End() log.Position                                                { return log.Position{} }
 func (l *memLog) ReadFrom(context.Context, log.Position, int) ([]log.Entry, error) { panic("ReadFrom") }
 func (l *memLog) PositionOf(log.Partition, int64) (log.Position, error)            { panic("PositionOf") }
 func (l *memLog) Properties() *log.Properties                                      { return &noProperties }

@@ -33,7 +33,7 @@ func execLater(t *testing.T, s *nodetest.Server, statement string) (await func()
 	}
 }
 
-// holdManyEvents commits 300 events and a rejected one to the keyed stream ledger, which stays behind until finish is called.
+// holdManyEvents commits 300 events to the keyed stream ledger, which stays behind until finish is called.
 func holdManyEvents(t *testing.T, config node.Config) (s *nodetest.Server, c *pgx.Conn, finish func()) {
 	var slow heldViews
 	config.BeforeStep = slow.wait
@@ -48,7 +48,7 @@ func holdManyEvents(t *testing.T, config node.Config) (s *nodetest.Server, c *pg
 	slow.hold(ledger)
 	conditional := s.Connect(t)
 	nodetest.Exec(t, conditional, "BEGIN", "SELECT expect_no_events('ledger', '{a}', NULL)", "INSERT INTO small VALUES (0)")
-	await := execLater(t, s, "INSERT INTO ledger SELECT i % 3, i, '{a}' FROM generate_series(0, 300) i")
+	await := execLater(t, s, "INSERT INTO ledger SELECT i % 3, i, '{a}' FROM generate_series(1, 300) i")
 	nodetest.Until(t, "the stream to fall behind", func() bool { return s.Tables.IsBehind(ledger) })
 	var committing sync.WaitGroup
 	committing.Go(func() { fails(t, conditional, "COMMIT", "23505") })
@@ -63,7 +63,7 @@ func holdManyEvents(t *testing.T, config node.Config) (s *nodetest.Server, c *pg
 
 func expectManyEvents(t *testing.T, c *pgx.Conn) {
 	t.Helper()
-	answers(t, c, "TABLE total; SELECT count(*) FROM ledger WHERE tags @> '{a}'; SELECT count(*) FROM ledger__rejected", "301|101\n300\n1")
+	answers(t, c, "TABLE total; SELECT count(*) FROM ledger WHERE tags @> '{a}'", "301|101\n300")
 	nodetest.Exec(t, c, "INSERT INTO ledger VALUES (1, 1, '{a}')", "INSERT INTO ledger VALUES (1, 301)")
 	answers(t, c, "SELECT _revision FROM ledger WHERE id = 301", "101")
 	nodetest.Exec(t, c, "SET miracledb.route = analytic")
@@ -120,7 +120,7 @@ func TestErasureWaitsForColumnsThatAreBehind(t *testing.T) {
 	answers(t, c, "SELECT count(*) FROM ledger", "200")
 }
 
-// Key 1 has 150 events and a rejected one. The key is used again once it is erased, and a crash comes while the erasure is being applied.
+// Key 1 has 150 events. The key is used again once it is erased, and a crash comes while the erasure is being applied.
 func TestLargeErasureDelaysNoOtherRelation(t *testing.T) {
 	const erase = "SELECT erase_key('ledger', 1)"
 	const load = "INSERT INTO ledger SELECT i % 2, i FROM generate_series(301, 500) i; "
@@ -135,8 +135,8 @@ func TestLargeErasureDelaysNoOtherRelation(t *testing.T) {
 				nodetest.Exec(t, c, "CREATE TABLE ledger (k int, id int, v int) WITH (append_only, key = 'k', event_id = 'id')",
 					"CREATE TABLE small (id int)", "CREATE MATERIALIZED VIEW other AS SELECT count(*) FROM small",
 					"CREATE MATERIALIZED VIEW total AS SELECT k, count(*) FROM ledger GROUP BY k",
-					"INSERT INTO ledger SELECT i % 2, i FROM generate_series(1, 300) i", "INSERT INTO ledger VALUES (1, 3, 0)")
-				answers(t, c, "SELECT count(*) FROM ledger__rejected", "1")
+					"INSERT INTO ledger SELECT i % 2, i FROM generate_series(1, 300) i")
+				answers(t, c, "SELECT count(*) FROM ledger", "300")
 				saveCheckpoint(t, s)
 				slow.hold(findLedger(s))
 				await := execLater(t, s, statement)

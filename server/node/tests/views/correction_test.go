@@ -150,7 +150,7 @@ func TestACorrectionCannotLoseHeldWindows(t *testing.T) {
 	nodetest.Eventually(t, p.c, "SELECT count(*) FROM s", "0")
 	p.insert(1, 300)
 	nodetest.Refused(t, p.c, define("greatest(k, 1)"), "55000")
-	p.exec("ALTER MATERIALIZED VIEW summed SET (on_fault = 'skip')", define("abs(k)"))
+	p.exec("ALTER MATERIALIZED VIEW summed SET (on_fault = 'skip')", define("abs(k)"), "ALTER MATERIALIZED VIEW summed RESET (on_fault)")
 	p.expect("summed", "1 1 1|0")
 
 	// The expired events do not stand in the way of a later correction.
