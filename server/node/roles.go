@@ -174,6 +174,7 @@ func (n *Node) sessionOptions(t *term, tables *temporary.Tables) session.Options
 		},
 		Publisher:   n.Publisher,
 		Purges:      n.purger,
+		BeginWait:   n.beginWait,
 		Storage:     n.listStorage,
 		Changes:     n.readChanges,
 		Disk:        n.disk,

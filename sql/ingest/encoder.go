@@ -23,6 +23,8 @@ const batchBytes = 1 << 20
 // Encoder turns the changes of one SQL transaction into Kafka record batches, one sequence for each partition, in the order given. A row
 // becomes a JSON value, with its primary key as the record's key, and a delete becomes a tombstone. Committed is the inverse.
 type Encoder struct {
+	// marksProducer says that the next record needs producerHeader if it begins a batch.
+	marksProducer bool
 	// Codec compresses the batches.
 	Codec record.Codec
 	// Rewritten has the relations whose rows were all copied by ALTER TABLE. Their records get rewrittenHeader.
@@ -60,6 +62,8 @@ type recordLayout struct {
 	// headerColumns and headerKeyColumns are the columns that go into valuesHeader, for a row and for a tombstone.
 	headerColumns, headerKeyColumns []int
 	metadata                        *Metadata
+	// isTimedByPartition is set for a stream in which each of several partitions holds the watermark.
+	isTimedByPartition bool
 }
 
 // layoutCache caches layouts by relation id, because building one costs more than encoding a small transaction.
@@ -83,6 +87,7 @@ func recordLayoutOf(rel *catalog.Relation) *recordLayout {
 			headerKeyColumns: headerKeyColumnsOf(schema),
 			metadata:         MetadataOf(rel),
 		}
+		s.isTimedByPartition = rel.Options["watermark"] != "" && rel.Partitions > 1 && rel.Mapping >= catalog.ExactSemantics
 		if s.keyFormat != "" { // A replay parses only the default (canonical) key format, so a tombstone must have its key in a header too.
 			s.headerKeyColumns = schema.Key
 		}
@@ -124,6 +129,10 @@ func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, hea
 			return 0, err
 		}
 	}
+	if e.marksProducer && s.builder.Count() == 0 {
+		headers = append(slices.Clip(headers), record.Header{Key: []byte(producerHeader)})
+	}
+	e.marksProducer = false
 	s.builder.Add(timestamp, key, value, headers...)
 	s.records++
 	e.size += len(key) + len(value)

@@ -27,10 +27,23 @@ type Envelope struct {
 	Index  int32
 }
 
+// producerHeader is in the first record of a batch that SQL has written for a client which chooses partitions, as a producer does. The
+// batch's event times then count for its partition alone.
+const producerHeader = "miracledb.own-partition"
+
+// IsForOwnPartition reports whether the batches that a commit has written to a partition begin with producerHeader.
+func IsForOwnPartition(batches []byte) bool {
+	var it record.Iterator
+	for first, err := range record.Batches(batches) {
+		return err == nil && it.Reset(first) == nil && it.Next() && hasHeader(it.Record(), producerHeader)
+	}
+	return false
+}
+
 // addEnclosed is addRow for a row with an Envelope.
 func (e *Encoder) addEnclosed(timestamp int64, p log.Partition, key, value []byte, headers []record.Header) (index int32, err error) {
 	v, s := e.Envelope, e.layout
-	e.Envelope = nil
+	e.Envelope, e.marksProducer = nil, s.isTimedByPartition
 	if key == nil {
 		key = v.Record.Key
 	} else if v.NeedsKey && !bytes.Equal(key, v.Record.Key) {

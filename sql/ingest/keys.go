@@ -152,6 +152,12 @@ func (c *Codec) isKeyInFormat(format string, r row.Row, key []byte) bool {
 	return err == nil && bytes.Equal(written, key)
 }
 
+// mayBeBinary reports whether a key has the size of the table's binary keys, even if its bytes also spell a number.
+func (c *Codec) mayBeBinary(key []byte) bool {
+	sizes := map[row.OID]int{row.Int2: 2, row.Int4: 4, row.Int8: 8, row.Float4: 4, row.Float8: 8}
+	return MaySettleKeys(c.Relation) && len(key) == sizes[c.schema.Columns[c.Relation.Key[0]].Type.OID]
+}
+
 // KeyOptions samples a topic's newest records, and returns the values of key_format and partitioner that a table must add so that SQL writes
 // keys as those records do. unfit names the options for which no value fits.
 func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Relation) (options map[string]string, unfit []string, err error) {
@@ -171,7 +177,7 @@ func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Re
 		keys++
 		read := c.readKey(into, r.Key)
 		for i := range 3 {
-			if read && c.isKeyInFormat(candidates[mapping.KeyFormat][i], into, r.Key) {
+			if read && c.isKeyInFormat(candidates[mapping.KeyFormat][i], into, r.Key) || candidates[mapping.KeyFormat][i] == "binary" && c.mayBeBinary(r.Key) {
 				fitting[mapping.KeyFormat][i]++
 			}
 			if PartitionBy(candidates[mapping.Partitioner][i], r.Key, topic.Partitions) == partition {

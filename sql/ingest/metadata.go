@@ -237,7 +237,7 @@ func lastHeader(headers []record.Header, name string) []byte {
 // isInternal reports whether a header only tells this package how to read its record.
 func isInternal(h record.Header) bool {
 	switch string(h.Key) {
-	case jsonNullHeader, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader:
+	case jsonNullHeader, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader, producerHeader:
 		return true
 	}
 	return isEventHeader(h)
@@ -327,7 +327,7 @@ func (e *Encoder) addWithMetadata(r row.Row, p log.Partition, key, value []byte,
 			exists := n >= 0 && n < int64(e.partitionCount)
 			mayChoose := s.shardKey < 0 && s.rel.Events == nil // Otherwise the row's key decides the partition.
 			if exists && (mayChoose || n == int64(p.Index)) {
-				p.Index = int32(n)
+				p.Index, e.marksProducer = int32(n), s.isTimedByPartition
 			} else if !c.Default {
 				err = errs.SQL(codes.InvalidParameterValue, "column %q is the record's partition, and the row cannot be in partition %d of %q", c.Name, n, s.rel.Name)
 			}

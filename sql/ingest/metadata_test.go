@@ -55,7 +55,7 @@ func TestColumnsFromMetadata(t *testing.T) {
 	}
 	s.CheckReplay(t)
 	s.exec("DROP TABLE e CASCADE")
-	s.expect("SELECT _key, _headers, _timestamp FROM e WHERE _offset = 4", `sql|{"n": "7", "x-tries": "3"}|1970-01-01 00:01:04+00`)
+	s.expect("SELECT _key, _headers, _timestamp FROM e WHERE _offset = 4", `sql|{"n": "7", "x-tries": "3", "miracledb.own-partition": null}|1970-01-01 00:01:04+00`)
 	s.exec("CREATE TABLE e " + metadataColumns + " WITH (append_only)")
 	s.expect("SELECT * FROM e ORDER BY o", produced+`sql|5|{"n": "7", "x-tries": "3"}|3|1|4|1970-01-01 00:01:04+00`)
 }

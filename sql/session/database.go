@@ -40,6 +40,8 @@ import (
 type Options struct {
 	// Purges tracks the removal of erased data from disk.
 	Purges admin.Purges
+	// BeginWait, if set, is called when a writer of a stream with a watermark may be kept waiting, and its result when that is over.
+	BeginWait func(context.Context) (end func())
 
 	Log       log.Log
 	Catalog   *catalog.Catalog

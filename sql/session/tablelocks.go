@@ -85,6 +85,9 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 			// The statement may see the table's newest rows, which the session's later reads of materialized views must then include.
 			s.hasTriedWrites = true
 		}
+		if mode == txn.RowExclusive && rel.Options["watermark"] != "" && s.db.o.BeginWait != nil && s.db.o.Sequencer.MayHaveStrongLock(rel.ID) {
+			defer s.db.o.BeginWait(ctx)()
+		}
 		if err := s.tx.LockTable(ctx, rel.ID, mode, s.lockTimeout()); err != nil {
 			return err
 		}

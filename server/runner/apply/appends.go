@@ -4,6 +4,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/columnar"
@@ -19,6 +20,11 @@ func (a *Applier) noteArrival(id delta.RelationID, partition int32) {
 		a.attributedRows[id] = c.Len()
 		a.arrivals = append(a.arrivals, ivm.Append{Relation: id, Partition: partition, End: a.attributedRows[id]})
 	}
+}
+
+// countsForItsPartition reports whether a batch of a stream moves the event time of its own partition, and of no other.
+func (a *Applier) countsForItsPartition(stream *catalog.Relation, b log.PartitionBatch) bool {
+	return a.watermarked[stream.ID] && (!a.fromSQL || stream.Partitions > 1 && ingest.IsForOwnPartition(b.Batch))
 }
 
 // noteAppend records in t.Moment what watermarks need to know about the append e: its time, the rows that it has brought to each partition of

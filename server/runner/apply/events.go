@@ -33,7 +33,7 @@ func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBa
 			}
 		}
 	}
-	if a.watermarked[rel.ID] && !a.fromSQL {
+	if a.countsForItsPartition(rel, b) {
 		a.noteArrival(rel.ID, b.Partition.Index)
 	}
 	if !isOwned {

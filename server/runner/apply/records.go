@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/server/runner/tick"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -189,11 +190,14 @@ func (a *Applier) applyStreamBatch(snap *catalog.Snapshot, rel *catalog.Relation
 	if err := a.limitStreams(); err != nil {
 		return err
 	}
+	if a.fromSQL && a.countsForItsPartition(rel, b) {
+		a.noteArrival(rel.ID, ivm.AllPartitions) // the rows of the commit's earlier batches
+	}
 	if rel.Events != nil {
 		return a.applyKeyedStreamBatch(rel, b)
 	}
 	faults, retried, err := a.decodeStream(rel, b)
-	if a.watermarked[rel.ID] && !a.fromSQL {
+	if a.countsForItsPartition(rel, b) {
 		a.noteArrival(rel.ID, b.Partition.Index)
 	}
 	if err != nil {

@@ -188,6 +188,38 @@ func TestALockIsNoSilence(t *testing.T) {
 	p.expect("closed", "2|0")
 }
 
+func TestAnInsertThatWaitsIsNoSilence(t *testing.T) {
+	p := startPipeline(t, "idle_timeout = '1 min'")
+	p.count("closed", "s")
+	p.produce("s", 0, 10)
+	migration, inserted := p.s.Connect(t), make(chan error)
+	nodetest.Exec(t, migration, "BEGIN", "LOCK s")
+	go func() {
+		_, err := p.c.Exec(t.Context(), "INSERT INTO s VALUES (1, "+fixture.Timestamptz(newYear.Add(20*time.Second))+")")
+		inserted <- err
+	}()
+	for range 3 {
+		end := p.s.Log.End()
+		nodetest.Until(t, "a mark of the wait", func() bool { return end.Less(p.s.Log.End()) })
+		p.now.Advance(25 * time.Second)
+	}
+	nodetest.Exec(t, migration, "COMMIT")
+	fixture.MustSucceed(t, <-inserted)
+	p.produce("s", 0, 70)
+	p.expect("closed", "2|0")
+}
+
+func TestAnAppendThatNeedsAnInsertCountsForItsPartition(t *testing.T) {
+	p := startPipeline(t, "partitions = 2")
+	p.exec("ALTER TABLE s ALTER k SET DEFAULT (random() * 9)::int")
+	p.count("closed", "s")
+	for _, event := range [][2]int{{0, 0}, {0, 300}, {1, 10}, {1, 360}} {
+		fixture.MustAsk(t, p.s.HTTP, "POST", "/v1/append", fmt.Sprintf(`{"records": [{"topic": "s", "partition": %d, "value": {"ts": %q}}]}`,
+			event[0], newYear.Add(time.Duration(event[1])*time.Second).Format(time.RFC3339)))
+	}
+	p.expect("closed", "2|0")
+}
+
 func TestNewViewsBeginAtEachPartitionsProgress(t *testing.T) {
 	p := startPipeline(t, "partitions = 3, idle_timeout = '1 hour'")
 	p.produce("s", 2, 5)
