@@ -46,7 +46,7 @@ func OnFollower(f Follower, next http.Handler) http.Handler {
 	serve(s.always, "GET /v1/cluster", "GET /v1/cluster/", "POST /v1/cluster/", "DELETE /v1/cluster/")
 	serve(s.read, "GET /", "POST /v1/login", "POST /registry/subjects/{subject}", "POST /registry/compatibility/")
 	serve(s.read, "POST /v1/backups", "POST /v1/branches", "DELETE /v1/backups/holds") // the log forwards holds to the leader
-	serve(s.readLatest, "GET /v1/topics", "GET /v1/topics/", "GET /v1/schema", "GET /v1/schema/")
+	serve(s.readLatest, "GET /v1/topics", "GET /v1/topics/", "GET /v1/schema", "GET /v1/schema/", "GET /v1/subscribe")
 	serve(s.try, "POST /v1/query", "POST /v1/export", "POST /mcp")
 	serve(s.forward, "/")
 	return mux

@@ -104,6 +104,7 @@ func (a *analyzer) expandView(r *catalog.Relation, alias string) (plan.Node, err
 		return nil, errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", r.Name)
 	}
 	*a.expanded++
+	a.o.Calls.ExpandsView = true
 	if *a.expanded > maxExpanded {
 		return nil, errs.SQL(codes.StatementTooComplex, "the views in this statement read more than %d others", maxExpanded)
 	}

@@ -25,6 +25,8 @@ type Calls struct {
 	Stable bool
 	// Sets has the set-returning functions in FROM, by their calls.
 	Sets map[*expr.Routine]*routine.Function
+	// ExpandsView says that the plan has the query of a view.
+	ExpandsView bool
 	// Reads are the relations on which the statement needs a privilege. A superuser needs none.
 	Reads []auth.Read
 

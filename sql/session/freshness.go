@@ -40,12 +40,12 @@ func (p *prepared) footprint() *footprint {
 		return p.shared.footprint()
 	}
 	if p.reads.Load() == nil {
-		p.reads.Store(new(footprintOf(p.plan, len(p.calls.Routines) > 0)))
+		p.reads.Store(new(footprintOf(p.plan, len(p.calls.Routines) > 0, p.calls.ExpandsView)))
 	}
 	return p.reads.Load()
 }
 
-func footprintOf(st plan.Statement, callsRoutines bool) footprint {
+func footprintOf(st plan.Statement, callsRoutines, expandsView bool) footprint {
 	f, readsDatabase := footprint{isOpen: callsRoutines}, callsRoutines
 	if in := st.Input(); in != nil {
 		plan.EachNode(in, func(n plan.Node) {
@@ -70,6 +70,7 @@ func footprintOf(st plan.Statement, callsRoutines bool) footprint {
 		f.isLocal = !st.TakesSnapshot()
 		f.isOpen = f.isOpen || st.Input() == nil && len(plan.Targets(st)) == 0
 	}
+	f.isLocal = f.isLocal && !expandsView // The view may have been replaced.
 	return f
 }
 

@@ -173,3 +173,13 @@ func TestAgeOfAFollower(t *testing.T) {
 	nodetest.Exec(t, c, "SET miracledb.read = session", "TABLE t", "SET statement_timeout = 100", "RESET miracledb.read")
 	nodetest.Refused(t, c, "TABLE t", "57014")
 }
+
+// A view without tables is no constant, because it may have been replaced.
+func TestAQueryOfAViewNeedsTheLeader(t *testing.T) {
+	t.Parallel()
+	f := fixture.StartWithRoles(t, node.Config{})
+	c := f.Connect(t)
+	nodetest.Exec(t, c, "CREATE VIEW v AS SELECT 1", "SET statement_timeout = 100")
+	f.CutOff.Store(true)
+	nodetest.Refused(t, c, "TABLE v", "57014")
+}
