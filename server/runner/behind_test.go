@@ -498,9 +498,12 @@ func TestHistoryOfAViewWhoseTiersChangeWithIt(t *testing.T) {
 	refused(createHours, filtered)
 	nodetest.Exec(t, c, createHours)
 	refused("DROP MATERIALIZED VIEW hours", regrouped, createHours)
-	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW hours; "+filtered+"; "+createHours)
+	refused("DROP MATERIALIZED VIEW hours", filtered)
+	nodetest.Exec(t, c, filtered)
 	answers(t, c, "SELECT sum(n) FROM hours", "5")
-	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW hours; "+regrouped)
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW hours")
+	refused(regrouped)
+	nodetest.Exec(t, c, strings.Replace(regrouped, " AS SELECT", " WITH (discard_expired) AS SELECT", 1))
 	answers(t, c, "SELECT count(*) FROM sums", "0")
 }
 

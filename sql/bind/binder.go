@@ -220,12 +220,8 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 	}
 	// A new materialized view checks for encrypted values if its plan compares any bytes. GuardsOrder is the check of earlier releases.
 	view.GuardsOrder = false
-	view.GuardsComparisons = view.Kind == catalog.MaterializedView && a.hasBytes && expr.HasEncryption() && stored.a.guardComparisons(stored.query)
-	plan.EachNode(q, func(n plan.Node) {
-		if s, ok := n.(*plan.Scan); ok {
-			view.DependsOn = appendID(view.DependsOn, s.Relation.ID)
-		}
-	})
+	view.GuardsComparisons = view.Kind == catalog.MaterializedView && a.hasBytes && stored.guardsComparisons()
+	view.DependsOn = appendScanned(view.DependsOn, q)
 	if view.Kind != catalog.MaterializedView {
 		return q, nil
 	}
@@ -233,6 +229,11 @@ func (b *Binder) ViewQuery(view *catalog.Relation, n *pg.Node) (plan.Node, error
 		return nil, err
 	}
 	return q, a.needsHiddenColumns(view, false)
+}
+
+// guardsComparisons reports whether a materialized view with this query must check the bytes that it compares.
+func (b *Bound) guardsComparisons() bool {
+	return expr.HasEncryption() && b.a.guardComparisons(b.query)
 }
 
 // NotUpdatable returns why rows cannot be written through a new view, or "" if they can.

@@ -3,7 +3,6 @@ package bind
 import (
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind/textedit"
@@ -97,43 +96,47 @@ func (c TypeChange) rebind(t row.Type) row.Type {
 	return next
 }
 
-// Admits reports whether the query of a view converts other values to the type, as a cast from text does. A change of the type's labels or
-// constraints then changes which of the view's rows fail.
-func (c TypeChange) Admits(view *catalog.Relation) (admits bool) {
-	b, err := Text{SQL: &view.Query, Of: view}.Bind(c.Catalog)
-	if err != nil {
-		return false
-	}
-	if len(b.a.o.Calls.Routines) > 0 && slices.ContainsFunc(c.Catalog.Routines(), c.isNamedIn) {
-		return true
-	}
-	if c.New.Domain != nil {
-		return b.UsesType(c.New)
-	}
-	plan.EachNode(b.query, func(n plan.Node) { admits = admits || c.parsesLabels(n) })
-	plan.WalkAll(b.query, func(e expr.Expr, _ int) {
-		switch e := e.(type) {
-		case *expr.Cast:
-			admits = admits || c.has(e) && !c.has(e.Arg)
-		case *expr.Call:
-			admits = admits || c.has(e) && slices.ContainsFunc(e.Args, isSpelled)
-		}
-	})
-	return admits
+// isNamedBy reports whether the query of a view names the type.
+func (c TypeChange) isNamedBy(view *catalog.Relation) bool {
+	b, err := bindView(view, c.Catalog)
+	return err == nil && b.UsesType(c.New)
 }
 
-// parsesLabels reports whether a node is a function in FROM that returns the enum without taking it, as jsonb_to_record does.
+// queryParsesLabels reports whether a query converts other values to the enum, as a cast from text does.
+func (c TypeChange) queryParsesLabels(q plan.Node) (parses bool) {
+	plan.EachNode(q, func(n plan.Node) { parses = parses || c.parsesLabels(n) })
+	plan.WalkAll(q, func(e expr.Expr, _ int) {
+		switch e := e.(type) {
+		case *expr.Cast:
+			parses = parses || c.has(e) && !c.has(e.Arg)
+		case *expr.Call:
+			parses = parses || c.has(e) && slices.ContainsFunc(e.Args, isSpelled)
+		}
+	})
+	return parses
+}
+
+// listsLabels reports whether a query calls enum_range or one of its kin for the enum.
+func (c TypeChange) listsLabels(q plan.Node) (lists bool) {
+	plan.WalkAll(q, func(e expr.Expr, _ int) {
+		if call, ok := e.(*expr.Call); ok && slices.Contains([]string{"enum_range", "enum_first", "enum_last"}, call.Func.Name) {
+			lists = lists || c.has(call)
+		}
+	})
+	return lists
+}
+
+// parsesLabels reports whether a node is a function in FROM that makes values of the enum, as jsonb_to_record does.
 func (c TypeChange) parsesLabels(n plan.Node) bool {
 	f, ok := n.(*plan.Function)
-	if !ok || slices.ContainsFunc(plan.Exprs(f), c.mentions) {
+	if !ok {
+		return false
+	}
+	takesText := func(e expr.Expr) bool { return slices.ContainsFunc(expr.Children(e), isSpelled) }
+	if slices.ContainsFunc(plan.Exprs(f), c.mentions) && !slices.ContainsFunc(f.Calls, takesText) {
 		return false
 	}
 	return slices.ContainsFunc(f.OutputTypes(), func(t row.Type) bool { return t.UsesEnum(c.New.OID()) })
-}
-
-// isNamedIn reports whether the body of a routine may name the type. A body is resolved only when it runs, and may call any other routine.
-func (c TypeChange) isNamedIn(r *catalog.Routine) bool {
-	return strings.Contains(strings.ToLower(r.Body), strings.ToLower(c.New.Name))
 }
 
 // isSpelled reports whether an expression is a text or a document, and so may have the name of a label.
@@ -144,7 +147,10 @@ func (c TypeChange) has(e expr.Expr) bool { return e != nil && e.Type().UsesEnum
 // converts reports whether a function or cast makes text of the enum's values, or makes such values of anything else.
 func (c TypeChange) converts(args []expr.Expr, result row.Type) bool {
 	if !slices.ContainsFunc(args, c.has) {
-		return result.EnumOID() == c.New.OID()
+		return result.UsesEnum(c.New.OID())
+	}
+	if result.Nesting() > 0 && result.UsesEnum(c.New.OID()) && slices.ContainsFunc(args, isSpelled) { // as in jsonb_populate_record
+		return true
 	}
 	return row.KindOf(result.OID) == row.KindText || row.KindOf(row.ElementOf(result.OID)) == row.KindText
 }

@@ -12,8 +12,8 @@ type CreateRelation struct {
 	definition
 	Relation    *catalog.Relation
 	IfNotExists bool
-	// Replace is CREATE OR REPLACE VIEW.
-	Replace bool
+	// Replace is CREATE OR REPLACE VIEW. DiscardsExpired lets it compute a materialized view without the input that has expired.
+	Replace, DiscardsExpired bool
 	// Query is the checked query of a view or CREATE TABLE AS.
 	Query Node
 	// Fill is set when the new table is filled from Query (CREATE TABLE AS).

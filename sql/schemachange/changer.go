@@ -53,11 +53,8 @@ func (d *Database) Changer(s Session) *Changer { return &Changer{db: d, session:
 
 // Execute runs a definition. CREATE TABLE and its kin go through CreateRelation, because the caller may have rows to add.
 func (s *Changer) Execute(ctx context.Context, st plan.Statement) error {
-	before := s.snapshot()
-	if err := s.execute(ctx, st); err != nil {
-		return err
-	}
-	return s.followPublications(ctx, before)
+	_, replaces := st.(*plan.DefineRoutine)
+	return s.followed(ctx, replaces, func() error { return s.execute(ctx, st) })
 }
 
 func (s *Changer) execute(ctx context.Context, st plan.Statement) error {

@@ -78,7 +78,7 @@ func (d *definer) checkHistory(committed *catalog.Snapshot, old, rel *catalog.Re
 	after := ivm.Preserves(rel, snap, d.programs(snap))
 	switch {
 	case before != nil && after == nil:
-		d.warnOfExpiredRows(rel, before)
+		return d.losesHistory(old, before).WithHint("Commit the replacement before the tier over the view is dropped or changed.")
 	case before != nil:
 		if reason := d.checkContinuation(old, was, is); reason != nil {
 			return d.losesHistory(old, before).WithDetail("Its stored rows cannot be kept: %v.", reason)

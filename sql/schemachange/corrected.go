@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -66,32 +67,45 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 	return next, nil
 }
 
-// recomputeCorrected has the materialized views computed again that use a corrected function and still have all their input.
-func (s *Changer) recomputeCorrected(ctx context.Context) error {
-	all := s.db.o.Catalog.Current()
-	for _, view := range all.Relations() {
-		if view.Kind != catalog.MaterializedView || view.Final || all.FindExpiringInput(view) != nil {
+// CorrectViews has the materialized views from before catalog.WatermarkSemantics computed again under today's rules, in their places. Their
+// rows may be wrong in ways that no plan shows. It leaves alone a view whose rows are history, and an append-only one, whose followers would
+// lose their places.
+func (s *Changer) CorrectViews(ctx context.Context) error {
+	for _, view := range innermostFirst(s.db.o.Catalog.Current().Relations()) {
+		all := s.db.o.Catalog.Current()
+		view, _ = all.ByID(view.ID)
+		isOld := view.Kind == catalog.MaterializedView && view.PartOf == 0 && view.Semantics < catalog.WatermarkSemantics
+		expires := func(source *catalog.Relation) bool { return source != view && source.Expires() }
+		if !isOld || view.DefinedByPast() || view.AppendOnly || slices.ContainsFunc(all.WithSources(view), expires) {
 			continue
 		}
-		query, err := ViewQuery(view, all)
-		if err != nil { // the view is stopped with that error
-			continue
-		}
-		corrected := false
-		plan.WalkAll(query, func(e expr.Expr, _ int) { corrected = corrected || expr.Corrected(e) })
-		if !corrected {
+		next := nextGeneration(view)
+		next.Semantics = s.db.chooseMapping()
+		if !fitsOldRows(next, all) {
 			continue
 		}
 		d, err := s.defineAlone(ctx)
 		if err == nil && d.recomputable(view) == nil { // a view whose states a tier has merged must not fail the start
-			err = d.advanceGeneration(view.ID)
+			if len(next.Exprs) > 0 { // Their entries may have other values too.
+				d.renumberIndexes(next)
+			}
+			err = d.add(&catalog.Record{ID: next.ID, Relation: next})
 		}
 		if err == nil {
 			err = s.session.Commit(ctx)
 		}
 		if err != nil {
-			return err
+			return fmt.Errorf("upgrading materialized view %q: %w", view.Name, err)
 		}
 	}
 	return nil
+}
+
+// fitsOldRows reports whether the query of a view still gives rows of its stored types and key.
+func fitsOldRows(view *catalog.Relation, snap *catalog.Snapshot) bool {
+	p, err := InspectView(view, snap)
+	if err != nil {
+		return false
+	}
+	return holdsKey(view, p.Key) && slices.EqualFunc(view.Columns, p.Output, func(stored catalog.Column, c plan.Column) bool { return stored.Type.OID == c.Type.OID })
 }

@@ -21,10 +21,13 @@ import (
 
 // CreateRelation is CREATE TABLE, VIEW and MATERIALIZED VIEW; made is false when it was there already.
 func (s *Changer) CreateRelation(ctx context.Context, c *plan.CreateRelation) (rel *catalog.Relation, made bool, err error) {
-	before := s.snapshot()
-	if rel, made, err = s.createRelation(ctx, c); err == nil && c.Replace {
-		err = s.followPublications(ctx, before)
+	if !c.Replace {
+		return s.createRelation(ctx, c)
 	}
+	err = s.followed(ctx, true, func() (err error) {
+		rel, made, err = s.createRelation(ctx, c)
+		return err
+	})
 	return rel, made, err
 }
 
@@ -58,7 +61,7 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 		s.notice(codes.DuplicateRelation, "relation %q already exists, skipping", rel.Name)
 		return old, false, nil
 	case exists && c.Replace && old.Kind == rel.Kind:
-		d.replaced = old.ID
+		d.replaced, d.discardsExpired = old.ID, c.DiscardsExpired
 		if err := d.replaceView(ctx, old, rel); err != nil {
 			return nil, false, err
 		}

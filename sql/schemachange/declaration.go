@@ -161,11 +161,6 @@ func (s *Changer) RaiseMappings(ctx context.Context) error {
 	old := slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
 		return !hasRecords(r) || !s.db.lacksRules(r) && r.CanonicalKeys == 0
 	})
-	if slices.ContainsFunc(old, func(r *catalog.Relation) bool { return r.Mapping < catalog.LocaleSemantics }) { // first, so that a crash cannot leave it out
-		if err := s.recomputeCorrected(ctx); err != nil {
-			return fmt.Errorf("upgrading materialized views: %w", err)
-		}
-	}
 	for some := range slices.Chunk(old, raiseBatch) {
 		def, err := s.defineAlone(ctx)
 		if err == nil {

@@ -32,6 +32,10 @@ type definer struct {
 	continued map[delta.RelationID]bool
 	// replaced is the materialized view that the statement gives another query.
 	replaced delta.RelationID
+	// discardsExpired says that this view may lose what expired rows have contributed to it.
+	discardsExpired bool
+	// untried is set if the query of that view cannot run before the commit.
+	untried bool
 	// vacant are the topic names that the statement has found free in a Kafka cluster: no other program has a topic of that name.
 	vacant []string
 	// doomed are the relations that the statement drops.
@@ -159,11 +163,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.s.session.Tx().Define(r); err != nil {
 			return err
 		}
-		before := d.s.snapshot()
 		d.s.overlay = next
-		if err := d.followNullability(before, r.Relation); err != nil {
-			return err
-		}
 		if err := d.checkStagedReaders(r); err != nil {
 			return err
 		}

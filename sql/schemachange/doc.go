@@ -5,7 +5,7 @@
 // record to a transaction. It takes the record's locks, and fails with ErrStale if the statement's plan is older than they are (locks.go).
 //
 // create.go, drop.go and rewrite.go cover relations; replace.go and view.go materialized views; declaration.go, topicname.go,
-// takeover.go and keeptopic.go the topics under relations. Each other file covers one kind of object.
+// takeover.go and keeptopic.go the topics under relations; dependents.go what any statement means for the views. Each other file covers one kind of object.
 //
 // The package deliberately knows no connection and no executor. It sees its session through Session.
 //

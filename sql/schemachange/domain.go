@@ -20,11 +20,7 @@ func (d *definer) alterDomain(ctx context.Context, old, next *catalog.UserType, 
 	if err := d.alterDomainColumns(ctx, next, validate); err != nil {
 		return err
 	}
-	if !admitsTheSame(old, next) {
-		if err := d.followAdmission(next); err != nil {
-			return err
-		}
-	} else if validate == nil {
+	if old.AdmitsTheSame(next) && validate == nil {
 		return nil
 	}
 	for _, u := range d.s.snapshot().Types() {

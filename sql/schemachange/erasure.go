@@ -69,7 +69,7 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 		}
 		if kept[view.ID] == "" {
 			e.Views = append(e.Views, view.ID)
-			if err := d.nextGeneration(view, repeated); err != nil {
+			if err := d.computeWithout(view, repeated); err != nil {
 				return err
 			}
 		}
@@ -206,13 +206,14 @@ func (d *definer) keptAs(view *catalog.Relation) string {
 	return "view with history"
 }
 
-// nextGeneration gives a view another Generation, once in a transaction.
-func (d *definer) nextGeneration(view *catalog.Relation, repeated bool) error {
+// computeWithout has a view computed again without the erased rows, once in a transaction.
+func (d *definer) computeWithout(view *catalog.Relation, repeated bool) error {
 	if committed, ok := d.s.db.o.Catalog.Current().ByID(view.ID); !ok || committed.Generation != view.Generation {
 		return nil
 	}
 	if err := d.quiesce(view, repeated); err != nil {
 		return err
 	}
-	return d.advanceGeneration(view.ID)
+	view, _ = d.s.snapshot().ByID(view.ID)
+	return d.add(&catalog.Record{ID: view.ID, Relation: nextGeneration(view)})
 }

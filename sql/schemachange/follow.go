@@ -26,14 +26,9 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 	if c.After, err = c.Before.With(&catalog.Record{ID: old.ID, Version: c.Before.Version(old.ID) + 1, Relation: c.New}); err != nil {
 		return err
 	}
-	var whole []*catalog.Relation // the views that use whole rows of the relation, whose fields change
 	for _, view := range innermostFirst(c.Before.Dependents(old.ID)) {
-		reads, err := d.followView(&c, view)
-		if err != nil {
+		if err := d.followView(&c, view); err != nil {
 			return err
-		}
-		if reads && !slices.EqualFunc(old.Shown(), next.Shown(), sameName) {
-			whole = append(whole, view)
 		}
 	}
 	for _, r := range c.Before.Relations() {
@@ -51,13 +46,16 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 			return err
 		}
 	}
-	return d.computeAgain(whole, c.Before, c.After)
+	return nil
 }
 
-// replaceView is replace for a view whose new query may have more columns.
+// replaceView is replace by the view's owner, whose new query may have more columns.
 func (d *definer) replaceView(ctx context.Context, old, next *catalog.Relation) error {
+	if !d.s.who().Owns(&old.Access) {
+		return denied("must be owner of %s %s", old.Kind, old.Name)
+	}
 	addsColumns := len(next.Shown()) > len(old.Shown())
-	mayExtend := addsColumns && d.s.who().Owns(&old.Access) && checkReplaced(old, next) == nil
+	mayExtend := addsColumns && checkReplaced(old, next) == nil
 	if mayExtend && !reads(d.s.snapshot(), next, old.ID, map[delta.RelationID]bool{}) { // A view must not read itself.
 		shown := clone(old) // The hidden columns are left out, because the new columns are inserted before them.
 		shown.Columns = old.Shown()
@@ -96,34 +94,25 @@ func innermostFirst(list []*catalog.Relation) (ordered []*catalog.Relation) {
 	return ordered
 }
 
-// followView rewrites a view if it must, also in c.After, and reports whether it reads whole rows of the relation.
-func (d *definer) followView(c *bind.Change, view *catalog.Relation) (whole bool, _ error) {
+// followView rewrites the text of a view if it must, also in c.After.
+func (d *definer) followView(c *bind.Change, view *catalog.Relation) error {
 	next, texts := bind.Texts(view)
 	b, err := texts[0].Bind(c.Before)
 	if err != nil {
-		return false, nil // it fails already
+		return nil // it fails already
 	}
 	if next.Query, err = c.Follow(b); err != nil {
-		return false, cannotFollow(c, texts[0], err)
+		return cannotFollow(c, texts[0], err)
 	}
-	if next.Query != view.Query {
-		// A circuit keeps its state if its checkpoint can be opened with the new text, under the definitions that it was compiled with.
-		// Where computing the view again could change its rows, the checkpoint is opened with the old text.
-		dependsOnPast := view.DefinedByPast() || view.AppendOnly || c.Before.FindExpiringInput(view) != nil
-		needsOldState := dependsOnPast && view.Kind == catalog.MaterializedView
-		next.Respelled = 0
-		newTextFitsOldCatalog := b.MeansThe(texts[0], c.Before) == nil
-		if newTextFitsOldCatalog || needsOldState {
-			next.Respelled = cmp.Or(view.Respelled, view.Version)
-		}
-		if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {
-			return false, cannotFollow(c, texts[0], err)
-		}
-		if c.After, err = c.After.With(&catalog.Record{ID: view.ID, Version: next.Version, Relation: clone(next)}); err != nil {
-			return false, err
-		}
+	if next.Query == view.Query {
+		return nil
 	}
-	return b.ReadsWholeRows(c.Old), nil
+	next.Respelled = cmp.Or(view.Respelled, view.Version)
+	if err := d.add(&catalog.Record{ID: view.ID, Relation: next}); err != nil {
+		return cannotFollow(c, texts[0], err)
+	}
+	c.After, err = c.After.With(&catalog.Record{ID: view.ID, Version: next.Version, Relation: clone(next)})
+	return err
 }
 
 // followPolicies returns policies of a table after a change, and whether one was rewritten.
@@ -153,35 +142,4 @@ func cannotFollow(c *bind.Change, t bind.Text, why error) error {
 	owner := ownerOfText(t)
 	return errs.SQL(codes.DependentObjectsStillExist, "cannot change %s %s because other objects depend on it", c.Old.Kind.Word(), c.Old.Name).
 		WithDetail("%s cannot follow the change: %v", owner.name, why).WithHint("%s", ddl.AdviceToDrop(c.Before, owner.view))
-}
-
-// computeAgain has materialized views computed again: those of a list, and those that read the plain views in it. A tier that keeps expired
-// rows cannot be, and keeps the columns that it was compiled with.
-func (d *definer) computeAgain(views []*catalog.Relation, before, after *catalog.Snapshot) error {
-	for i := 0; i < len(views); i++ {
-		v := views[i]
-		if v.Kind == catalog.View {
-			views = append(views, slices.DeleteFunc(before.Dependents(v.ID), func(r *catalog.Relation) bool { return slices.Contains(views, r) })...)
-			continue
-		}
-		if i := slices.IndexFunc(v.Columns, func(c catalog.Column) bool { return c.Type.Nesting() > 0 }); i >= 0 {
-			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", v.Name, v.Columns[i].Name).
-				WithHint("%s", ddl.AdviceToDrop(before, v))
-		}
-		if before.FindExpiringInput(v) != nil || v.Temporal || v.Final {
-			if p, err := InspectView(v, before); err == nil && (p.Windowed() || v.Temporal) {
-				continue
-			}
-		}
-		now, _ := d.s.snapshot().ByID(v.ID)
-		next := clone(now)
-		next.Generation++
-		if err := d.retypeParts(d.ctx, next, after); err != nil {
-			return err
-		}
-		if err := d.add(&catalog.Record{ID: v.ID, Relation: next}); err != nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -69,14 +69,7 @@ func (d *definer) recomputable(view *catalog.Relation) error {
 		return errs.SQL(codes.DependentObjectsStillExist, "this would compute materialized view %q again, whose states the tier %q has merged", view.Name, v.Name).
 			WithHint("%s", d.adviceToKeep(v))
 	}
-	if in := snap.FindExpiringInput(view); in != nil && in.OnlyAdds() && view.Kind == catalog.MaterializedView {
-		d.warnOfExpiredRows(view, in)
-	}
 	return nil
-}
-
-func (d *definer) warnOfExpiredRows(view, in *catalog.Relation) {
-	d.s.warn(codes.Warning, "materialized view %q is computed again, without the rows that have expired from %q", view.Name, in.Name)
 }
 
 func (d *definer) losesHistory(view, in *catalog.Relation) *errs.Error {

@@ -98,7 +98,7 @@ func (d *definer) whySettled(view *catalog.Relation) string {
 	switch {
 	case view.Final && !d.mayRetract(view) && d.hasEmitted(view):
 		return "closed rows never change"
-	case view.KeepsRows:
+	case view.KeepsRows && !view.KeptForReaders:
 		return "rows come from an earlier query"
 	case view.AppendOnly && view.Expires() && d.hasEmitted(view):
 		return "rows expire by their age"
@@ -120,9 +120,9 @@ func (d *definer) settledError(view *catalog.Relation, why string) *errs.Error {
 		WithHint("%s", d.adviceToKeep(view))
 }
 
-// keepsExpired refuses a change elsewhere that would compute a view again without input rows that have expired.
+// keepsExpired refuses a change that would compute a view again without input rows that have expired.
 func (d *definer) keepsExpired(old *catalog.Relation) error {
-	if old.Kind != catalog.MaterializedView || d.continued[old.ID] || d.replaced == old.ID {
+	if old.Kind != catalog.MaterializedView || d.continued[old.ID] || d.replaced == old.ID && d.discardsExpired {
 		return nil
 	}
 	in := d.findExpired(old)
@@ -131,6 +131,9 @@ func (d *definer) keepsExpired(old *catalog.Relation) error {
 	}
 	if p := d.programs(d.s.db.o.Catalog.Current())(old); p == nil || p.Class == ivm.Recompute {
 		return nil
+	}
+	if d.replaced == old.ID {
+		return d.losesHistory(old, in).WithHint("Create a second view with the new query. To give those rows up, replace the view WITH (discard_expired).")
 	}
 	return d.losesHistory(old, in)
 }
@@ -212,9 +215,11 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	}
 	sameLayout := len(old.Columns) == len(rel.Columns) && slices.Equal(old.EventTimes, rel.EventTimes)
 	keepsStore := reliedOn || old.AppendOnly == rel.AppendOnly
-	if streams && same.SameRows(old) && sameLayout && keepsStore {
+	hasOutdatedRows := old.KeepsRows && !reliedOn
+	if streams && same.SameRows(old) && sameLayout && keepsStore && !hasOutdatedRows {
 		rel.Semantics, rel.Columns = same.Semantics, old.Columns
 		rel.AppendOnly, rel.Interleaved, rel.KeepsRows, rel.EventTimes = old.AppendOnly, old.Interleaved, old.KeepsRows, old.EventTimes
+		rel.KeptForReaders = old.KeptForReaders
 		return true, nil
 	}
 	if err := d.keepsHeldWindows(old); err != nil {
@@ -227,7 +232,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 			rel.Semantics = old.Semantics
 		}
 	}
-	if old.AppendOnly && rel.SameRows(old) { // its input has got a watermark, which only a new circuit passes on
+	if old.AppendOnly && rel.SameRows(old) { // Its rows are outdated, or its input has got a watermark, which only a new circuit passes on.
 		rel.Generation++
 	}
 	// From here on the definition differs. The view keeps its id only if the new rows can be stored where the old ones are.
@@ -243,6 +248,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		sameID = true
 	}
 	if why := d.whySettled(old); why != "" || sameID && old.AppendOnly && d.hasEmitted(old) {
+		rel.KeptForReaders = why == "" && !old.Temporal && d.s.snapshot().FindExpiringInput(old) == nil
 		return sameID, d.keepRows(old, rel, cmp.Or(why, "rows are published, or have gone into views that cannot be computed again"), sameID)
 	}
 	if err := d.continues(old, rel, !sameID); err != nil {

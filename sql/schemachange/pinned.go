@@ -19,7 +19,8 @@ import (
 
 // A materialized or published view, an index, a generated column and a check constraint store or guarantee what a function has computed.
 // They pin the function's reach (bind.Reach), which is the routines and types that its body uses, directly or not. No catalog record may
-// change what those names mean, because a replay of the log would then compute something else.
+// change what those names mean, because a replay of the log would then compute something else. Only a materialized view follows a new body
+// or other values of a type (dependents.go).
 
 // pinnedBy returns the reach of each routine whose results a stored text pins.
 func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
@@ -63,7 +64,8 @@ func (d *definer) keepsRoutines(r *catalog.Record) error {
 	case r.Dropped, old != nil && old.SameBehavior(r.Routine):
 		return nil
 	default:
-		return d.unpinned(d.describeRoutine(r.Routine), func(x *bind.Reach) bool { return reaches(x, old) || reaches(x, r.Routine) })
+		keepsName := old != nil && old.Schema == r.Routine.Schema && old.Name == r.Routine.Name
+		return d.unpinned(d.describeRoutine(r.Routine), keepsName, func(x *bind.Reach) bool { return reaches(x, old) || reaches(x, r.Routine) })
 	}
 }
 
@@ -120,14 +122,15 @@ func (d *definer) cannotChange(what string, user *textOwner) error {
 		WithDetail("%s depends on %s", user.name, what).WithHint("%s", ddl.AdviceToDetach(d.s.snapshot(), user.view))
 }
 
-// unpinned fails if a pinned routine reaches something that is about to change.
-func (d *definer) unpinned(what string, concerned func(*bind.Reach) bool) error {
+// unpinned fails if a pinned routine reaches something that is about to change. viewsFollow says that the change leaves all names alone.
+func (d *definer) unpinned(what string, viewsFollow bool, concerned func(*bind.Reach) bool) error {
 	snap := d.s.snapshot()
 	if !snap.HasRoutines() || !concerned(allPinned(snap)) {
 		return nil
 	}
 	user := textUser(snap, noDomain, func(t bind.Text) bool {
-		return !slices.Contains(d.doomed, t.Of.ID) && slices.ContainsFunc(pinnedBy(snap, t), concerned)
+		follows := viewsFollow && t.Part == bind.QueryPart && t.Of.Kind == catalog.MaterializedView
+		return !follows && !slices.Contains(d.doomed, t.Of.ID) && slices.ContainsFunc(pinnedBy(snap, t), concerned)
 	})
 	return d.cannotChange(what, user)
 }
@@ -177,7 +180,8 @@ func (d *definer) keepsType(old *catalog.UserType, r *catalog.Record) error {
 	} else if old != nil && !r.Dropped && keepsNameAndValues(old, next) {
 		return nil
 	}
-	return d.unpinned("type "+was.Name, func(x *bind.Reach) bool {
+	changesValues := old != nil && !r.Dropped && old.Schema == next.Schema && old.Name == next.Name && !next.IsComposite()
+	return d.unpinned("type "+was.Name, changesValues, func(x *bind.Reach) bool {
 		if extended && !x.Catches { // Only an exception handler can tell that a label was missing.
 			return false
 		}
@@ -228,7 +232,7 @@ func (d *definer) keepsRowType(r *catalog.Record) error {
 	} else if isAltered && keepsName && len(before) == len(after) {
 		return nil
 	}
-	return d.unpinned(what, func(x *bind.Reach) bool {
+	return d.unpinned(what, false, func(x *bind.Reach) bool {
 		return x.Types[[2]string{was.Schema, was.Name}] || x.Types[[2]string{is.Schema, is.Name}]
 	})
 }

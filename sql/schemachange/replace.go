@@ -17,11 +17,8 @@ import (
 //
 // A materialized view keeps its id when its rows keep their columns and key, so its subscribers and the views that read it see an
 // ordinary change; placeRows has the rules for append-only and published views. Otherwise it gets a new id, and the views that name it
-// read the new one. A plain view is not replaced while a materialized view reads it.
+// read the new one.
 func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error {
-	if !d.s.who().Owns(&old.Access) {
-		return denied("must be owner of %s %s", old.Kind, old.Name)
-	}
 	if err := checkReplaced(old, rel); err != nil {
 		return err
 	}
@@ -39,10 +36,6 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	snap := d.s.snapshot()
 	if reads(snap, rel, old.ID, map[delta.RelationID]bool{}) {
 		return errs.SQL(codes.InvalidObjectDefinition, "infinite recursion detected in rules for relation %q", old.Name)
-	}
-	if m := findMaterializedReader(snap, old.ID, map[delta.RelationID]bool{}); m != nil && rel.Kind == catalog.View {
-		return errs.SQL(codes.DependentObjectsStillExist, "cannot replace %s %q because materialized view %q reads it", old.Kind, old.Name, m.Name).
-			WithHint("%s", ddl.AdviceToDrop(snap, m))
 	}
 	if rel.Kind == catalog.View {
 		return nil
@@ -162,7 +155,7 @@ func (d *definer) rekey(ctx context.Context, v *catalog.Relation, before *catalo
 	}
 	next := clone(v)
 	next.Key = p.Key
-	if err := d.replace(ctx, v, next); err != nil {
+	if err := d.replaceView(ctx, v, next); err != nil {
 		return nil, err
 	}
 	return next, d.add(&catalog.Record{ID: next.ID, Relation: next})
@@ -204,22 +197,4 @@ func reads(snap *catalog.Snapshot, view *catalog.Relation, id delta.RelationID, 
 		}
 	}
 	return false
-}
-
-// findMaterializedReader finds a materialized view that reads a relation, through other views too; nil: none does. Views may name each other in
-// a circle: seen are those that were looked at.
-func findMaterializedReader(snap *catalog.Snapshot, id delta.RelationID, seen map[delta.RelationID]bool) *catalog.Relation {
-	for _, v := range snap.Dependents(id) {
-		if v.Kind == catalog.MaterializedView {
-			return v
-		}
-		if seen[v.ID] {
-			continue
-		}
-		seen[v.ID] = true
-		if m := findMaterializedReader(snap, v.ID, seen); m != nil {
-			return m
-		}
-	}
-	return nil
 }

@@ -68,9 +68,8 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 	if err != nil {
 		return err
 	}
-	rel.Generation = old.Generation
 	if held.Value.View(old.ID).Broken != nil {
-		rel.Generation++
+		rel.Generation = old.Generation + 1
 	}
 	return held.Release()
 }

@@ -3,7 +3,6 @@ package schemachange
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -52,12 +51,7 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 	if err := d.retypeParts(ctx, next, d.s.snapshot()); err != nil {
 		return err
 	}
-	// A running circuit has left out casts that had no effect under the old type. A view that keeps history continues unless it has such a cast.
-	// The word "char" in the query stands for such a cast, as in varchar(n).
-	keepsHistory := view.DefinedByPast() || d.s.snapshot().FindExpiringInput(view) != nil
-	if view.Kind == catalog.MaterializedView && (!keepsHistory || strings.Contains(strings.ToLower(view.Query), "char")) {
-		next.Generation++
-	} else if next.Stage == view.Stage && slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
+	if next.Stage == view.Stage && slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type }) {
 		return nil
 	}
 	storedAlike := slices.EqualFunc(view.Columns, next.Columns, func(a, b catalog.Column) bool { return a.Type == b.Type || isText(a.Type) && isText(b.Type) })

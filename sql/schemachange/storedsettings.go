@@ -13,8 +13,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// Generated columns, the checks of produced records and publications are computed without a session: by the default settings, and the first
-// two without a clock. This file refuses the definitions whose results would differ from their session's. What a relation had before is
+// Generated columns, indexes, the checks of produced records and publications are computed without a session, and all but the last without a
+// clock. This file refuses the definitions whose results would differ from their session's. What a relation had before is
 // exempt, so that a table of an earlier release can still be altered.
 
 // ownSettings returns the settings in which the session differs from the defaults, of those that decide which day or time a value is.
@@ -23,7 +23,7 @@ func (s *Changer) ownSettings() expr.SettingSet {
 	return expr.Settings{Zone: format.Location, Dates: format.Dates}.Differences(expr.Settings{})
 }
 
-// checkSettings checks the generated columns and checks of a record. next is the catalog with that record.
+// checkSettings checks the generated columns, unique indexes and checks of a record. next is the catalog with that record.
 func (d *definer) checkSettings(next *catalog.Snapshot, r *catalog.Record) error {
 	if r.Dropped || !r.Relation.IsTableOrStream() {
 		return nil
@@ -47,6 +47,14 @@ func (d *definer) checkSettings(next *catalog.Snapshot, r *catalog.Record) error
 				WithHint("Name the zone or the format, as in (t AT TIME ZONE 'UTC')::date. Give a time with time zone its offset as an interval.")
 		}
 	}
+	for _, x := range rel.Indexes {
+		was := slices.IndexFunc(old.Indexes, func(other catalog.Index) bool { return other.ID == x.ID || other.Name == x.Name })
+		if read := d.settingsOfUnique(next, rel, x); read != 0 && (was < 0 || read&^d.settingsOfUnique(before, old, old.Indexes[was]) != 0) {
+			return errs.SQL(codes.InvalidObjectDefinition, "functions in index expression must be marked IMMUTABLE").
+				WithDetail("Which rows collide in %q would depend on the session's settings.", x.Name).
+				WithHint("Name the zone or the format, as in (t AT TIME ZONE 'UTC')::date.")
+		}
+	}
 	for _, check := range rel.Checks {
 		if !hasRecords(rel) || !readsToday(next, rel, check) {
 			continue
@@ -65,11 +73,25 @@ func (d *definer) settingsOfGenerated(snap *catalog.Snapshot, rel *catalog.Relat
 	if column >= len(rel.Columns) || rel.Columns[column].Generated == "" {
 		return 0
 	}
-	read = settingsOfRoutines(snap, bind.Text{Part: bind.GeneratedPart, SQL: &rel.Columns[column].Generated}) & (expr.Today | d.s.ownSettings())
 	e, err := bind.Generated(rel, column)
 	if err != nil { // The writes of the table report it.
-		return read
+		return 0
 	}
+	return d.settingsOf(snap, rel.Columns[column].Generated, e)
+}
+
+// settingsOfUnique is settingsOfGenerated for an index. One that is not unique decides no result, because other sessions do without it.
+func (d *definer) settingsOfUnique(snap *catalog.Snapshot, rel *catalog.Relation, x catalog.Index) (read expr.SettingSet) {
+	for _, place := range append([]int{x.Where}, x.Columns...) {
+		if x.Unique && place < 0 {
+			read |= d.settingsOf(snap, rel.Exprs[-1-place].Text, plan.ProgramOf(rel).Exprs[-1-place])
+		}
+	}
+	return read
+}
+
+func (d *definer) settingsOf(snap *catalog.Snapshot, text string, e expr.Expr) expr.SettingSet {
+	read := settingsOfRoutines(snap, bind.Text{Part: bind.GeneratedPart, SQL: &text}) & (expr.Today | d.s.ownSettings())
 	expr.Walk(e, func(e expr.Expr) bool {
 		if dependsOnSession(e) {
 			read |= expr.SettingsRead(e) &^ expr.OtherStyles // PostgreSQL takes the text of a float or a bytea for immutable.

@@ -81,10 +81,7 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 	if next.Domain != nil {
 		return d.alterDomain(ctx, st.Old, &next, st.Validate)
 	}
-	if admitsTheSame(st.Old, &next) {
-		return nil
-	}
-	return d.followAdmission(&next)
+	return nil
 }
 
 // ChangesAdmission reports whether the transaction lets an existing type admit other values.
@@ -94,17 +91,8 @@ func (s *Changer) ChangesAdmission(defined []*catalog.Record) bool {
 			return false
 		}
 		old, exists := s.db.o.Catalog.Current().TypeByID(r.Type.OID())
-		return exists && !admitsTheSame(old, r.Type)
+		return exists && !old.AdmitsTheSame(r.Type)
 	})
-}
-
-// admitsTheSame reports whether two versions of a type have as many labels, and the same constraints.
-func admitsTheSame(old, next *catalog.UserType) bool {
-	if old.Domain == nil {
-		return len(old.Labels) == len(next.Labels)
-	}
-	sameCondition := func(a, b catalog.Check) bool { return a.Expr == b.Expr }
-	return old.Domain.NotNull == next.Domain.NotNull && slices.EqualFunc(old.Domain.Checks, next.Domain.Checks, sameCondition)
 }
 
 // lockType waits for the open definitions that change a type or come to use it, and keeps further ones away.

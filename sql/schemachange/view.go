@@ -157,8 +157,10 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := d.replicable(rel); err != nil {
 		return err
 	}
-	if err := d.s.tryView(ctx, rel); err != nil {
-		return err
+	if !d.untried {
+		if err := d.s.tryView(ctx, rel); err != nil {
+			return err
+		}
 	}
 	stop, err := d.s.db.o.Circuits.FindStop(cmp.Or(rel.Replaces, rel.ID))
 	if err != nil {

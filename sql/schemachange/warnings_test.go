@@ -90,11 +90,11 @@ func TestHintsNameTheViewsThatCannotBeComputedAgain(t *testing.T) {
 		fmt.Sprintf(function, "h", 2), "CREATE TYPE sign AS ENUM ('-', '+'); CREATE TABLE signs (s sign, v int CHECK (h(v) > 0))",
 		"CREATE MATERIALIZED VIEW signed AS SELECT ts, CASE WHEN h(s::int) < 0 THEN '-'::sign END FROM days")
 	for statement, want := range map[string]string{
-		fmt.Sprintf(function, "f", 3):       `views "minutes", "days", "signed" have rows that cannot be computed again`,
-		fmt.Sprintf(function, "g", 4):       "To keep the view, use CREATE OR REPLACE",
+		"ALTER FUNCTION f RENAME TO other":  `views "minutes", "days", "signed" have rows that cannot be computed again`,
+		"ALTER FUNCTION g RENAME TO other":  "To keep the view, use CREATE OR REPLACE",
 		"DROP FUNCTION h":                   `view "signed" has rows that cannot be computed again`,
 		"DROP TYPE sign":                    `view "signed" has rows that cannot be computed again`,
-		fmt.Sprintf(function, "g", 3):       "windows that are still open",
+		"DROP FUNCTION g":                   "windows that are still open",
 		"DROP MATERIALIZED VIEW minutes":    `views "days", "signed" have rows that cannot be computed again`,
 		"DROP TABLE dim":                    `view "joined" has rows that cannot be computed again`,
 		"ALTER TABLE dim DROP v":            `view "joined" has rows that cannot be computed again`,

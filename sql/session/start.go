@@ -33,6 +33,9 @@ func (d *Database) Start(ctx context.Context) error {
 	if err := s.changer.UpgradeViews(ctx); err != nil {
 		return err
 	}
+	if err := s.changer.CorrectViews(ctx); err != nil {
+		return err
+	}
 	if err := s.changer.UpgradeIndexes(ctx); err != nil {
 		return err
 	}

@@ -118,7 +118,10 @@ func TestViewKeepsOnlyTheSettingsThatItReads(t *testing.T) {
 	nodetest.Exec(t, c, "BEGIN", "CREATE MATERIALIZED VIEW w WITH (date_order = 'ymd') AS SELECT s::date FROM t")
 	nodetest.Refused(t, c, "TABLE w", "0A000")
 	for _, setting := range []string{"IntervalStyle = iso_8601", "bytea_output = escape", "extra_float_digits = 0"} {
-		nodetest.Exec(t, c, "ROLLBACK", "BEGIN", "SET "+setting, "CREATE MATERIALIZED VIEW w AS SELECT concat(s::bytea, id * interval '1 s', sqrt(id)) FROM t")
+		const create = "CREATE MATERIALIZED VIEW w AS SELECT concat(s::bytea, id * interval '1 s', sqrt(id)) FROM t"
+		nodetest.Exec(t, c, "ROLLBACK", "BEGIN", "SET "+setting)
+		nodetest.Refused(t, c, create, "0A000")
+		nodetest.Exec(t, c, "ROLLBACK", "BEGIN", create, "SET "+setting)
 		nodetest.Refused(t, c, "TABLE w", "0A000")
 	}
 }

@@ -30,7 +30,11 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if err != nil {
 			return nil, err
 		}
-		cs[i] = newCheck(rel, check.Name, expr.ReadsSettings(e), func(ectx *expr.Ctx, r row.Row) (bool, error) {
+		defining, err := contextOf(rel, check)
+		if err != nil {
+			return nil, err
+		}
+		cs[i] = newCheck(defining, check.Name, expr.ReadsSettings(e), func(ectx *expr.Ctx, r row.Row) (bool, error) {
 			v, err := f(ectx, r)
 			return v.IsNull() || v.Bool(), err // NULL passes a CHECK
 		})
@@ -44,7 +48,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		if err != nil {
 			return nil, err
 		}
-		check := newCheck(rel, c.Domain.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[i]) })
+		check := newCheck(expr.ForDefinition(rel), c.Domain.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[i]) })
 		check.Domain = true
 		cs = append(cs, check)
 	}
@@ -93,9 +97,21 @@ func TryIndexes(rel *catalog.Relation, p *plan.IndexProgram, r row.Row) error {
 	return nil
 }
 
+// contextOf returns the context in which a constraint checks produced records.
+func contextOf(rel *catalog.Relation, check catalog.Check) (ectx *expr.Ctx, err error) {
+	ectx = expr.ForDefinition(rel)
+	if rel.Mapping < catalog.ExactSemantics { // A member of an earlier release must accept the same records.
+		return ectx, nil
+	}
+	ectx.Dates = check.Dates
+	if check.TimeZone != "" {
+		ectx.Location, err = expr.Zone(check.TimeZone)
+	}
+	return ectx, err
+}
+
 // newCheck creates the Check of a condition. local says that the condition depends on the settings of a session.
-func newCheck(rel *catalog.Relation, name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
-	defaults := expr.ForDefinition(rel)
+func newCheck(defaults *expr.Ctx, name string, local bool, holds func(*expr.Ctx, row.Row) (bool, error)) ingest.Check {
 	c := ingest.Check{Name: name, Holds: func(r row.Row) (bool, error) { return holds(defaults, r) }}
 	if local {
 		c.InSession = holds

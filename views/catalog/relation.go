@@ -133,6 +133,9 @@ type Check struct {
 	ID   delta.RelationID `json:"id"`
 	Name string           `json:"name"`
 	Expr string           `json:"expr"`
+	// TimeZone and Dates are the settings of the defining session, if Expr may read them. Produced records are checked by them.
+	TimeZone string        `json:"time_zone,omitempty"`
+	Dates    row.DateOrder `json:"dates,omitempty"`
 	// NotValid is set until the rows from before the constraint have been validated.
 	NotValid bool `json:"not_valid,omitempty"`
 }
@@ -241,6 +244,8 @@ type Relation struct {
 	// Respelled is the earlier version whose Query had the same meaning, before a type or a label in it was renamed. It is 0 if there is
 	// none.
 	Respelled uint64 `json:"respelled,omitempty"`
+	// EarlierTypes is set only in a checkpoint. It has the types that Query knows under other names than they have since got.
+	EarlierTypes map[delta.RelationID]*UserType `json:"earlier_types,omitempty"`
 	// Canonical says that Query means the same under every search path. Earlier releases did not set it.
 	Canonical bool `json:"canonical,omitempty"`
 	// GuardsOrder is set if a materialized view checks that the bytes by which it sorts are not encrypted. The check is part of the view's
@@ -260,6 +265,8 @@ type Relation struct {
 	Interleaved bool `json:"interleaved,omitempty"`
 	// KeepsRows is set for a materialized view that has kept the stored rows of an earlier query. They cannot be computed again.
 	KeepsRows bool `json:"keeps_rows,omitempty"`
+	// KeptForReaders says that it has kept them only because they were published or read by other views. Its inputs were whole.
+	KeptForReaders bool `json:"kept_for_readers,omitempty"`
 	// TimeZone is the zone in which a materialized view computes. Empty means UTC.
 	TimeZone string `json:"time_zone,omitempty"`
 	// Generation counts the events that require the rows to be computed again although Query is the same: repairs, and changes elsewhere,

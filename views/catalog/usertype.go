@@ -149,3 +149,34 @@ type ColumnDomain struct {
 
 // DomainID returns the OID for a new domain, made from 29 random bits.
 func DomainID(random uint32) delta.RelationID { return 1<<29 | delta.RelationID(random&(1<<29-1)) }
+
+// AdmitsTheSame reports whether two versions of a type have as many labels, and the same constraints.
+func (t *UserType) AdmitsTheSame(next *UserType) bool {
+	if t.Domain == nil {
+		return len(t.Labels) == len(next.Labels)
+	}
+	sameCondition := func(a, b Check) bool { return a.Expr == b.Expr }
+	return t.Domain.NotNull == next.Domain.NotNull && slices.EqualFunc(t.Domain.Checks, next.Domain.Checks, sameCondition)
+}
+
+// NamedAs returns a copy of a type with the names that it and its labels had in an earlier version.
+func (t *UserType) NamedAs(earlier *UserType) *UserType {
+	named := *t
+	named.Schema, named.Name, named.Labels = earlier.Schema, earlier.Name, slices.Clone(t.Labels)
+	for _, was := range earlier.Labels {
+		if i := slices.IndexFunc(named.Labels, func(l row.Label) bool { return l.Number == was.Number }); i >= 0 {
+			named.Labels[i].Name = was.Name
+		}
+	}
+	return &named
+}
+
+// RenamedSince returns the earlier versions of the types that have got other names, or other names for their labels.
+func (s *Snapshot) RenamedSince(earlier *Snapshot) map[delta.RelationID]*UserType {
+	renamed := maps.Clone(earlier.types)
+	maps.DeleteFunc(renamed, func(id delta.RelationID, was *UserType) bool {
+		is := s.types[id]
+		return is == nil || is.Schema == was.Schema && is.Name == was.Name && !hasChangedLabel(was.Labels, is.Labels)
+	})
+	return renamed
+}

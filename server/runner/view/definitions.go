@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -29,11 +30,15 @@ func AppendDefinitionsRead(list []*catalog.Relation, view *catalog.Relation, sna
 }
 
 // findOutdated returns those definitions with which the view's circuit was compiled that have since been changed in the catalog snap. The
-// result includes the view's own earlier definition if the text of its query has changed.
+// result includes the view's own earlier definition if the text of its query has changed, or the name of a type or label.
 func (v *view) findOutdated(snap *catalog.Snapshot) []*catalog.Relation {
 	list := slices.DeleteFunc(slices.Clone(v.definitions), func(r *catalog.Relation) bool { return r.Version == snap.Version(r.ID) })
-	if v.compiledFrom.Query != v.rel.Query {
-		list = append(list, v.compiledFrom)
+	if len(list) == 0 && v.compiledFrom.Query == v.rel.Query {
+		return nil
+	}
+	own := *v.compiledFrom
+	if own.EarlierTypes = snap.RenamedSince(v.compiledIn); own.Query != v.rel.Query || len(own.EarlierTypes) > 0 {
+		list = append(list, &own)
 	}
 	return list
 }
@@ -65,6 +70,16 @@ func freeName(snap *catalog.Snapshot, r *catalog.Relation) (*catalog.Snapshot, e
 	return snap.With(&catalog.Record{ID: other.ID, Version: snap.Version(other.ID) + 1, Relation: &moved})
 }
 
+// withNamesOf returns a catalog in which some types have their earlier names.
+func withNamesOf(earlier map[delta.RelationID]*catalog.UserType, snap *catalog.Snapshot) (_ *catalog.Snapshot, err error) {
+	for id, was := range earlier {
+		if is, exists := snap.TypeByID(row.OID(id)); exists && err == nil {
+			snap, err = snap.With(&catalog.Record{ID: id, Version: snap.Version(id) + 1, Type: is.NamedAs(was)})
+		}
+	}
+	return snap, err
+}
+
 // openWith compiles the view against the current catalog, with the definitions in earlier substituted for their current
 // versions.
 func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
@@ -73,6 +88,9 @@ func (k *Task) openWith(earlier []*catalog.Relation) (err error) {
 	for _, r := range earlier {
 		if r.ID == current.ID {
 			source.Query, source.Canonical = r.Query, r.Canonical
+			if snap, err = withNamesOf(r.EarlierTypes, snap); err != nil {
+				return err
+			}
 			continue
 		}
 		if snap, err = freeName(snap, r); err != nil {

@@ -66,7 +66,7 @@ func (v *view) isRunning() bool { return v.phase == running }
 // v.stopCause has the error.
 func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view {
 	v.reset(o, rel)
-	v.definitions, v.compiledFrom = AppendDefinitionsRead(nil, rel, snap), rel
+	v.definitions, v.compiledFrom, v.compiledIn = AppendDefinitionsRead(nil, rel, snap), rel, snap
 	err := errs.Guard(func() (err error) {
 		if v.program, err = o.Compile(rel, snap, v.query); err != nil {
 			return err

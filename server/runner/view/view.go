@@ -30,6 +30,7 @@ type view struct {
 	// compiledFrom is the view's own definition as it was when the program was compiled. The query text in rel may differ, because renaming
 	// an object that the query uses rewrites that text.
 	compiledFrom *catalog.Relation
+	compiledIn   *catalog.Snapshot
 	phase        lifePhase
 	role         role
 	// fillReason is the reason why the circuit had to be computed from all input rows. keptStoredRows is set if that computation kept stored

@@ -96,7 +96,15 @@ func (d *definition) check(c *pg.Constraint) error {
 		return errs.SQL(codes.DuplicateObject, "constraint %q for relation %q already exists", name, d.rel.Name)
 	}
 	text, err := a.storedText(c.RawExpr)
-	d.rel.Checks = append(d.rel.Checks, catalog.Check{Name: name, Expr: text})
+	check := catalog.Check{Name: name, Expr: text}
+	if expr.ReadsSettings(e) {
+		session := a.Settings()
+		check.Dates = session.Dates
+		if !expr.IsUTC(session.Zone) {
+			check.TimeZone = session.Zone.String()
+		}
+	}
+	d.rel.Checks = append(d.rel.Checks, check)
 	return err
 }
 

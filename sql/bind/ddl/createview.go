@@ -97,7 +97,11 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 		return nil, err
 	}
 	rel := &catalog.Relation{Schema: schema, Name: into.Rel.Relname, Kind: catalog.MaterializedView}
-	if rel.Options, err = a.viewOptions(rel, into.Options); err != nil {
+	options, discards, err := takeFlag(into.Options, "discard_expired")
+	if err != nil {
+		return nil, err
+	}
+	if rel.Options, err = a.viewOptions(rel, options); err != nil {
 		return nil, err
 	}
 	q, err := a.viewQuery(rel, n.Query, parse.Names(into.ColNames), "too many column names were specified")
@@ -124,7 +128,18 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 			return nil, err
 		}
 	}
-	return &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, Query: q, WithData: true}, a.freeName(schema, rel.Name)
+	st := &plan.CreateRelation{Relation: rel, IfNotExists: n.IfNotExists, Replace: a.st.Replace, DiscardsExpired: discards, Query: q, WithData: true}
+	return st, a.freeName(schema, rel.Name)
+}
+
+// takeFlag returns WITH (...) without a boolean option that concerns the statement and is not stored, and that option's value.
+func takeFlag(list []*pg.Node, name string) (rest []*pg.Node, isOn bool, _ error) {
+	i := slices.IndexFunc(list, func(n *pg.Node) bool { return n.GetDefElem().Defname == name })
+	if i < 0 {
+		return list, false, nil
+	}
+	value, err := (&option{kind: optionBool}).read(list[i].GetDefElem())
+	return slices.Concat(list[:i], list[i+1:]), value == "true", err
 }
 
 // viewOptions reads WITH (...) of a materialized view. A replacement keeps the options that it does not name. The value DEFAULT removes
@@ -175,6 +190,10 @@ func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
 	}
 	// A setting of the session becomes an option if the query depends on it, so that a dump carries it.
 	read := plan.SettingsRead(q)
+	if styles := read & (expr.IntervalStyle | expr.OtherStyles); styles != 0 && styles.Has(a.Settings().Differences(expr.Settings{})) {
+		return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot write values as text in the session's styles", view.Name).
+			WithHint("RESET IntervalStyle, bytea_output and extra_float_digits first, or use to_char and encode.")
+	}
 	if read.Has(expr.TimeZone | expr.DateOrder) {
 		session := a.Settings()
 		inherited := read & session.Differences(expr.Settings{})

@@ -12,8 +12,7 @@ import (
 )
 
 // respell rewrites the stored texts that spell a renamed type or label, and adds their definitions to st. label says that a label is
-// renamed, which changes any result that has the label as text. A materialized view with such a result is computed again, and a result that
-// cannot be computed again makes the rename fail.
+// renamed, which changes any result that has the label as text. An index or a generated column with such a result makes the rename fail.
 func (a *checker) respell(st *plan.AlterType, label bool) error {
 	change := bind.TypeChange{Catalog: a.o.Catalog, New: st.New}
 	for _, r := range a.o.Catalog.Relations() {
@@ -26,17 +25,9 @@ func (a *checker) respell(st *plan.AlterType, label bool) error {
 			next.Respelled = cmp.Or(r.Respelled, r.Version)
 		}
 		for _, t := range asText {
-			switch holder := a.holderOf(t); {
-			case !label:
-			case holder != "":
-				var view *catalog.Relation
-				if t.Part == bind.QueryPart {
-					view = r
-				}
+			if holder := holderOf(t); label && holder != "" {
 				return errs.SQL(codes.DependentObjectsStillExist, "cannot rename a label of type %s because other objects depend on it", st.Old.Name).
-					WithDetail("%s %s uses the labels as text.", holder, a.Describe(r)).WithHint("%s", AdviceToDetach(a.o.Catalog, view))
-			case r.Kind == catalog.MaterializedView:
-				next.Generation, changed = r.Generation+1, true
+					WithDetail("%s %s uses the labels as text.", holder, a.Describe(r)).WithHint("%s", AdviceToDetach(a.o.Catalog, nil))
 			}
 		}
 		if changed {
@@ -56,14 +47,12 @@ func (a *checker) respell(st *plan.AlterType, label bool) error {
 }
 
 // holderOf names what stores the results of a text and cannot compute them again, or returns "".
-func (a *checker) holderOf(t bind.Text) string {
+func holderOf(t bind.Text) string {
 	switch {
 	case t.Part == bind.GeneratedPart:
 		return "The generated column " + t.Name + " of"
 	case t.Part == bind.IndexPart && t.Name != "":
 		return "An index of"
-	case t.Of.Kind == catalog.MaterializedView && a.o.Catalog.FindExpiringInput(t.Of) != nil:
-		return "The query of"
 	}
 	return ""
 }

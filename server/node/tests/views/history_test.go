@@ -263,7 +263,7 @@ func TestRefusalsDoNotAdviseToLoseHistory(t *testing.T) {
 		"CREATE TABLE s (at timestamptz, v int, m mood) WITH (append_only, retention = '1 day')", "CREATE VIEW plain AS SELECT at FROM s",
 		"CREATE MATERIALIZED VIEW days AS SELECT at::date, count(*) FROM plain GROUP BY 1",
 		"CREATE MATERIALIZED VIEW sums AS SELECT at::date, sum(scaled(v)), max(m::text) FROM s GROUP BY 1")
-	for _, change := range []string{"CREATE OR REPLACE VIEW plain AS SELECT at, v FROM s", fmt.Sprintf(function, 3), "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'"} {
+	for _, change := range []string{"DROP VIEW plain", "ALTER FUNCTION scaled RENAME TO other", "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'"} {
 		_, err := c.Exec(t.Context(), change)
 		if e, ok := errors.AsType[*pgconn.PgError](err); !ok || !strings.Contains(e.Hint, "cannot be computed again") {
 			t.Errorf("%s: %#v", change, err)
