@@ -267,6 +267,7 @@ func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decode
 		s.mu.backlog.add(t, decoded.Bytes)
 	}
 	s.noteProducedAppend(r, t)
+	s.mu.departures.addProduced(r.ID, changes, t)
 	// Later commits must wait until this batch is applied, because the applier alone knows the exact effects of the batch.
 	defer s.setBarrier(t.Position)
 	s.noteProduced(t.Position)
@@ -330,6 +331,7 @@ func (s *Sequencer) notePossibleCascade(r *catalog.Relation, at log.Position) {
 				continue
 			}
 			s.noteUntrackedWrite(child.ID, at)
+			s.mu.departures.untracked[child.ID] = at
 			if !slices.Contains(parents, child) {
 				parents = append(parents, child)
 			}

@@ -131,6 +131,7 @@ func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (
 		// The rows are unknown, so the list is empty. The call still records the append, and makes later commits wait until it is applied.
 		s.noteProducedRows(r, &ingest.Decoded{}, t)
 		s.noteUntrackedWrite(r.ID, t.Position)
+		s.mu.departures.untracked[r.ID] = t.Position
 		s.notePossibleCascade(r, t.Position)
 	})
 	if err != nil {

@@ -37,8 +37,8 @@ func (tx *Tx) Write(c Change) error {
 	if err := tx.changes.Write(&c, stored); err != nil {
 		return err
 	}
-	if c.Moved != nil && !slices.Contains(tx.tablesWithKeyChanges, c.Relation.ID) {
-		tx.tablesWithKeyChanges = append(tx.tablesWithKeyChanges, c.Relation.ID)
+	if c.New == nil && !slices.Contains(tx.tablesWithDepartures, c.Relation.ID) {
+		tx.tablesWithDepartures = append(tx.tablesWithDepartures, c.Relation.ID)
 	}
 	tx.removesRows = tx.removesRows || c.New == nil
 	tx.writesTemporary = tx.writesTemporary || c.Relation.Temporary()

@@ -3,6 +3,7 @@ package txn
 import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn/buffer"
 	"github.com/miracledb/miracledb/views/rows"
 )
@@ -22,6 +23,8 @@ type departure struct {
 	ticket *log.Ticket
 	// previous is the previous departure from the same key, or nil.
 	previous *departure
+	// mayFail marks the delete of a produced record, which the applier may reject.
+	mayFail bool
 }
 
 // departures holds the deletions and key changes of rows that an open transaction may not have seen. The sequencer's mutex guards it.
@@ -29,7 +32,7 @@ type departures struct {
 	newest map[Resource]*departure
 	queue  []*departure // in the order of the log
 	// untracked has, for each table, the Position of the last commit whose deletions and key changes are missing here. Either the commit was
-	// too large for memory, or its entries were evicted at the limit maxDepartures.
+	// too large for memory, or only the applier knows its rows, or its entries were evicted at the limit maxDepartures.
 	untracked map[delta.RelationID]log.Position
 }
 
@@ -99,6 +102,26 @@ func (ds *departures) add(list []*departure, t *log.Ticket) {
 	}
 }
 
+// maxProducedDepartures bounds the deletes of one produced batch that are remembered by key, so that a load evicts few other departures.
+const maxProducedDepartures = 1 << 10
+
+// addProduced records the deletes among the changes of the produced batch t.
+func (ds *departures) addProduced(table delta.RelationID, changes []ingest.RecordChange, t *log.Ticket) {
+	var list []*departure
+	for i := range changes {
+		c := &changes[i]
+		if c.Row != nil || c.Encoded != nil || c.Key == nil {
+			continue
+		}
+		if len(list) == maxProducedDepartures {
+			ds.untracked[table] = t.Position
+			return
+		}
+		list = append(list, &departure{from: Resource{table, string(c.Key)}, mayFail: true})
+	}
+	ds.add(list, t)
+}
+
 func (ds *departures) dropFirst() *departure {
 	d := ds.queue[0]
 	if ds.newest[d.from] == d {
@@ -144,6 +167,10 @@ func (s *Sequencer) departureAfter(res Resource, at log.Position, vacant bool) (
 		if !later {
 			break
 		}
+	}
+	// A produced delete has certainly taken effect only if the key is vacant and no later commit explains that.
+	if first != nil && first.mayFail && (!vacant || first != s.mu.departures.newest[res]) {
+		return nil, true
 	}
 	return first, at.Less(s.mu.departures.untracked[res.ID])
 }

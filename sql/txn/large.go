@@ -86,7 +86,7 @@ func (tx *Tx) commitBulk(ctx context.Context, k log.Bulk, rows *Committed, now t
 				tx.seq.mu.lastWrite[r.Events.Arrivals] = t.Position
 			}
 		}
-		for _, id := range tx.tablesWithKeyChanges {
+		for _, id := range tx.tablesWithDepartures {
 			tx.seq.mu.departures.untracked[id] = t.Position
 		}
 	})

@@ -69,7 +69,7 @@ type Tx struct {
 	savepoints           []savepoint
 	truncated            truncations
 	removesRows          bool               // a change has deleted a row or changed its primary key
-	tablesWithKeyChanges []delta.RelationID // the tables in which a change has given a row another key
+	tablesWithDepartures []delta.RelationID // the tables in which a change has deleted a row or given it another key
 	rewritten            rewrittenTables    // the tables that ALTER TABLE has only copied rows into
 
 	reads        map[delta.RelationID]*readSet
