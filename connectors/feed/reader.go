@@ -10,7 +10,6 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -63,12 +62,6 @@ func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 
 // running fails when the relation is a view that has stopped or has faults.
 func (r *reader) running(v *version.Version) error {
-	// The node that writes the log resumes a paused view for a member of its cluster, and for no other node.
-	if isMember := r.o.Shards != nil && !r.o.Frozen; !isMember && !r.ownShard {
-		if err := dist.RefusePaused(v, r.rel); err != nil {
-			return err
-		}
-	}
 	if err := v.View(r.rel.ID).Broken; err != nil {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query: %v", r.rel.Name, err)
 	}

@@ -6,7 +6,7 @@
 //	reduce.go, small.go    rewrites that keep a stream in its shards, and small results that go back to them
 //	stages.go, fuse.go     the same division for materialized views: see DESIGN.md. views.go is that of earlier releases
 //	status.go, await.go    the state of views in all shards, and how far their second stages have come
-//	repartition.go         second stages that the shards divide by a key; paused.go finds those that an earlier release paused
+//	repartition.go         second stages that the shards divide by a key
 //	dispatch.go            which nodes hold the statement's version, and which of them are asked
 //	flight.go, worker.go   the two ends of Arrow Flight; ticket.go and batch.go are what they exchange
 //	merge.go               one result from those of the shards

@@ -183,14 +183,6 @@ func (s *Frame) acquireAfterExchange(ctx context.Context, r *Route) (Version, er
 		return nil, err
 	}
 	h, err := s.acquireUnchecked(ctx, r)
-	versionIsFixed := s.outerVersion != nil || s.txVersion != nil
-	// A log writer that runs an earlier release may have paused a view's exchange, so the view's rows may be of any age. Waiting cannot
-	// change a fixed snapshot, so the transaction must be retried.
-	if err == nil && !s.o.Frozen && versionIsFixed {
-		if paused := dist.RefusePaused(h.Value, r.relations...); paused != nil {
-			return nil, errors.Join(errs.SQL(codes.SerializationFailure, "%v", paused).WithHint("Retry the transaction."), h.Release())
-		}
-	}
 	// The read is remembered only if the view was the statement's sole relation. Another relation may have shown newer input, which the next
 	// read of the view must then include.
 	if len(r.relations) == 1 {

@@ -80,10 +80,6 @@ func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (star
 			// A later statement of the transaction has dropped or redefined the view.
 			continue
 		}
-		// In a sharded cluster, an input may still lack the partial results of the other shards, which the backfill must not miss.
-		if err := s.awaitResumed(ctx, committedSources(snap, committed, rel)); err != nil {
-			return started, err
-		}
 		if slices.ContainsFunc(rel.DependsOn, redefined) {
 			continue
 		}

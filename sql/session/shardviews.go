@@ -129,24 +129,3 @@ func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Rela
 	_, err := o.Shards.AwaitExchange(ctx, o.Log, o.Versions, relations, o.Log.End())
 	return err
 }
-
-// awaitResumed delays the backfill of a new view while one of its sources lacks the partial results of the other shards. That happens if an
-// earlier release has paused the transfer of those results. Without the wait, a view that never revises its rows, such as one that calls
-// lookup(), would keep what it computes from incomplete input.
-func (s *Session) awaitResumed(ctx context.Context, sources []*catalog.Relation) error {
-	if dist.FindPaused(s.db.o.Catalog.Current(), s.db.o.Tables, sources...) == nil {
-		return nil
-	}
-	return s.awaitExchanged(ctx, sources...)
-}
-
-// committedSources returns the relations that a view reads, directly or indirectly, as they are defined in the catalog committed. The view itself
-// is defined in snap, the transaction's catalog. Relations that the transaction has created are left out.
-func committedSources(snap, committed *catalog.Snapshot, view *catalog.Relation) (sources []*catalog.Relation) {
-	for _, source := range snap.WithSources(view)[1:] {
-		if rel, ok := committed.ByID(source.ID); ok {
-			sources = append(sources, rel)
-		}
-	}
-	return sources
-}
