@@ -96,7 +96,7 @@ func TestComparingCiphertextsIsRefused(t *testing.T) {
 		{"CREATE TABLE r (id int, n bytea, x bytea GENERATED ALWAYS AS (he_add(n, n)) STORED); INSERT INTO r SELECT id, n FROM t", true},
 		{"CREATE TABLE r AS SELECT id, he_eq(a, b) AS x FROM t", false},
 		{"CREATE VIEW r AS SELECT id, n AS x FROM t", false},
-		{"CREATE TABLE r AS SELECT id, n AS x FROM t; CREATE INDEX ON r (x); CREATE INDEX ON r ((x || ''))", false},
+		{"CREATE TABLE r AS SELECT id, n AS x FROM t; CREATE INDEX ON r (x)", false},
 	} {
 		t.Log(source.definition)
 		nodetest.Exec(t, c, fmt.Sprintf("CREATE SCHEMA s%d; SET search_path = s%[1]d, public", i), source.definition)
@@ -214,7 +214,9 @@ func TestIndexesCheckWhatTheyCompare(t *testing.T) {
 		}
 	}
 	one, two := u.encrypt(t, "keys", "sum", "1"), u.encrypt(t, "keys", "sum", "2")
-	nodetest.Exec(t, c, "INSERT INTO r VALUES ('secret', '"+one+"', 0)")
+	insert := "INSERT INTO r VALUES ('secret', '" + one + "', 0)"
+	nodetest.Refused(t, c, insert, "42804")
+	nodetest.Exec(t, c, "DROP INDEX r_substr_idx, r_n_idx", insert)
 	for _, q := range []string{"SELECT n FROM r ORDER BY x LIMIT 1", "SELECT n FROM r WHERE x > 'z'", "SELECT n FROM r WHERE x = '" + two + "'",
 		"SELECT n FROM r WHERE substr(x, 2) > 'A'", "SELECT n FROM r WHERE x IN ('a', '" + one + "')"} {
 		nodetest.Refused(t, c, q, "42804")

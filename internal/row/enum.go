@@ -128,6 +128,16 @@ func (e *Enum) find(f Format, s string) *Label {
 	return e.byFormer[s]
 }
 
+// CheckCommitted fails for a label that the open transaction has added to an enum from before it. Errors: 55P04.
+func (e *Enum) CheckCommitted(number int64) error {
+	l, committed := e.byNumber[number], e.Committed.Load()
+	if l == nil || committed == nil || committed.byNumber[number] != nil {
+		return nil
+	}
+	return errs.SQL(unsafeNewEnumValue, "unsafe use of new value \"%s\" of enum type %s", l.Name, e.Type()).
+		WithHint("Commit the transaction that adds the label before you use it.")
+}
+
 func parseLabel(f Format, t Type, s string) (Value, error) {
 	e := t.enum
 	if e == nil {
@@ -142,9 +152,10 @@ func parseLabel(f Format, t Type, s string) (Value, error) {
 		if added := committed.find(f, s); added != nil && (f.stored || e.byNumber[added.Number] == nil) {
 			l = added
 		}
-	case !f.Former && committed.byNumber[l.Number] == nil:
-		return Null, errs.SQL(unsafeNewEnumValue, "unsafe use of new value \"%s\" of enum type %s", s, t).
-			WithHint("Commit the transaction that adds the label before you use it.")
+	case !f.Former:
+		if err := e.CheckCommitted(l.Number); err != nil {
+			return Null, err
+		}
 	}
 	if l == nil {
 		return Null, errs.SQL(codes.InvalidTextRepresentation, "invalid input value for enum %s: \"%s\"", t, s)

@@ -43,8 +43,9 @@ type Options struct {
 	// GuardsComparisons makes the plan fail when it compares an encrypted value. It is set for the stored query of a materialized view that
 	// was created with this check.
 	GuardsComparisons bool
-	// NullIsAnID makes deduplicate take the rows without an id for repetitions of each other, as views before catalog.ExactSemantics do.
-	NullIsAnID bool
+	// BeforeExact is set for a materialized view from before catalog.ExactSemantics. Its deduplicate drops the rows without a time and takes
+	// those without an id for repetitions of each other, and its hashes are not PostgreSQL's.
+	BeforeExact bool
 	// Literals reads literals by a session's settings; nil: they are read when the statement runs.
 	Literals *Literals
 	// Unlocked ignores FOR UPDATE and its kin, as a materialized view does.

@@ -95,6 +95,9 @@ func (c *calling) resolved() (expr.Expr, error) {
 	if err != nil {
 		return nil, err
 	}
+	if a.o.BeforeExact {
+		f = expr.WithReleasedHash(f)
+	}
 	call := &expr.Call{Func: f, Args: c.args, Typ: c.result, VariadicArray: fc.FuncVariadic && c.f.Routine == nil, Pos: a.pos(fc.Location)}
 	if c.f.Ret == row.Record && len(c.f.SetColumns) > 1 {
 		call.Typ = recordOf(setColumns(call))

@@ -96,6 +96,10 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 	if err == nil && !fixed {
 		v, fixed, err = a.sessionLiteral(c.Value, base, loc)
 	}
+	// The parser of arrays accepts [1:0]={}, because a replay must read the records of earlier releases.
+	if err == nil && fixed && row.IsArray(to.OID) && len(v.List()) == 0 && strings.Contains(c.Value.Str(), "[") && a.isNewSQL() {
+		err = errs.SQL(codes.ArraySubscript, "upper bound cannot be less than lower bound")
+	}
 	if err == nil {
 		err = a.growth.Parsed(base, v, len(c.Value.Str()))
 	}
@@ -107,7 +111,7 @@ func (a *analyzer) literal(c *expr.Const, to row.Type, ctx expr.CastContext, loc
 	if err != nil {
 		return nil, a.at(loc, err)
 	}
-	if !fixed {
+	if namesRoles := row.ScalarOf(to.OID) == row.AclItem && a.isNewSQL(); !fixed || namesRoles {
 		return &expr.Cast{Arg: c, To: to, Context: ctx, Pos: a.pos(loc)}, nil
 	}
 	fitted, err := row.ApplyTypmod(to, v, ctx == expr.Explicit)

@@ -200,7 +200,21 @@ func (a *analyzer) columnRef(s *scope, c *pg.ColumnRef, in place) (expr.Expr, er
 // maxParams is the number of parameters that the wire protocol can bind.
 const maxParams = math.MaxUint16
 
+// checkParamEnds refuses $1a in new SQL. The parser reads it as $1 with an alias. Errors: 42601.
+func (a *analyzer) checkParamEnds(p *pg.ParamRef) error {
+	if a.st == nil || !a.isNewSQL() {
+		return nil
+	}
+	if junk := a.st.ParamWithJunk(p.Location); junk != "" {
+		return a.at(p.Location, errs.SQL(codes.Syntax, "trailing junk after parameter at or near %q", junk))
+	}
+	return nil
+}
+
 func (a *analyzer) param(p *pg.ParamRef) (expr.Expr, error) {
+	if err := a.checkParamEnds(p); err != nil {
+		return nil, err
+	}
 	n := int(p.Number)
 	if a.variables != nil {
 		if v := a.variables.Positional(n); v != nil {
@@ -229,6 +243,9 @@ func (a *analyzer) cast(s *scope, c *pg.TypeCast, in place) (expr.Expr, error) {
 	// The elements of ARRAY[...] take the cast's type, unless that is a record of unknown fields, which only the elements can tell.
 	list := c.Arg.GetAArrayExpr()
 	castsArray := list != nil && row.IsArray(to.OID)
+	if castsArray && len(list.Elements) == 0 && (to.OID == row.OidVector || to.OID == row.Int2Vector) && a.isNewSQL() {
+		return nil, errs.SQL(codes.DatatypeMismatch, "array is not a valid %s", expr.BaseName(to)) // A vector has one dimension.
+	}
 	if castsArray && (!to.Open() || len(list.Elements) == 0) {
 		e, err = a.array(s, list, to, in)
 	} else {

@@ -1,14 +1,11 @@
 package bind
 
 import (
-	"slices"
 	"unicode/utf8"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/sql/parse"
-	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // missingColumn is the error for a column that does not exist, with PostgreSQL's guess at what was meant.
@@ -22,9 +19,6 @@ func (a *analyzer) missingColumn(s *scope, relation, name string, loc int32) err
 		for _, it := range l.items {
 			if it.isJoin {
 				continue
-			}
-			if r := it.relation; r != nil && slices.ContainsFunc(r.MissingPlaceColumns(), func(c catalog.Column) bool { return c.Name == name }) {
-				return e.WithHint("After ALTER TABLE %s SET (system_columns), the stream stores this column for new events.", parse.QuoteName(r.Name))
 			}
 			penalty := 0
 			if relation != "" {

@@ -12,68 +12,50 @@ import (
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
-// The file has each name with the number of its overloads in the releases of level 1 and of level 2.
+// The file has each name with the number of its overloads in the previous release.
 func TestEveryFunctionHasItsLevel(t *testing.T) {
 	text, err := os.ReadFile("testdata/released-functions.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	released := map[string][2]int{}
+	released := map[string]int{}
 	for _, f := range expr.Functions() {
-		released[f.Name] = [2]int{}
+		released[f.Name] = 0
 	}
 	for line := range strings.Lines(string(text)) {
 		var name string
-		var counts [2]int
-		if _, err := fmt.Sscan(line, &name, &counts[0], &counts[1]); err != nil {
+		var count int
+		if _, err := fmt.Sscan(line, &name, &count); err != nil {
 			t.Fatal(err)
 		}
-		released[name] = counts
+		released[name] = count
 	}
 	for name, want := range released {
-		var allowed [2]int
+		allowed := 0
 		for _, f := range expr.Overloads(name) {
 			need := bind.NeedOfFunction(name)
 			for _, arg := range f.Args {
 				need.Raise(bind.NeedOfType(arg))
 			}
-			for i := range allowed {
-				if need.Level <= i+1 {
-					allowed[i]++
-				}
+			if need.Level < log.Level {
+				allowed++
 			}
 		}
 		if allowed != want {
-			t.Errorf("levels 1 and 2 allow %v overloads of %s, and their releases have %v: see functionLevels", allowed, name, want)
+			t.Errorf("the previous level allows %v overloads of %s, and its release has %v: see functionLevels", allowed, name, want)
 		}
 	}
 }
 
 func TestEveryTypeHasItsLevel(t *testing.T) {
-	const inFirstRelease = 44
+	const inPreviousRelease = 51
 	count := 0
 	for _, d := range row.Descriptors() {
 		if bind.NeedOfType(d.OID).Level == 0 {
 			count++
 		}
 	}
-	if count != inFirstRelease {
-		t.Errorf("%d types have no level, and the first release with clusters has %d: see typeLevels", count, inFirstRelease)
-	}
-}
-
-func TestNeedOfSQL(t *testing.T) {
-	for stored, want := range map[string]bind.Need{
-		"lower(s) || 'encrypt(' || pg_lsn":       {},
-		"encrypt(s::bytea, 'k', 'aes')":          {Level: log.LevelChecked, What: "encrypt()"},
-		"d @? '$.a'":                             {Level: log.LevelChecked, What: "the operator @?"},
-		"'{}'::pg_lsn[]":                         {Level: log.LevelChecked, What: "the type pg_lsn"},
-		"B'1' = B'0'":                            {Level: log.LevelChecked, What: "the type bit"},
-		"SELECT int4send(1), int2send(1) FROM t": {Level: log.LevelOwnSettings, What: "int2send()"},
-		"public.digest(s, 'md5')":                {Level: log.LevelOwnSettings, What: "public.digest()"},
-	} {
-		if got := bind.NeedOfSQL(stored); got != want {
-			t.Errorf("%s needs %v, want %v", stored, got, want)
-		}
+	if count != inPreviousRelease {
+		t.Errorf("%d types have no level, and the previous release has %d: see typeLevels", count, inPreviousRelease)
 	}
 }

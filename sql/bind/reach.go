@@ -12,7 +12,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/routine"
@@ -34,6 +33,8 @@ type Reach struct {
 	Catches bool
 	// Reads has the settings of every type that a body names, or that a function which it calls brings in.
 	Reads expr.SettingSet
+	// CallsHash says that a body may call hashtext or one of its relatives.
+	CallsHash bool
 	// Need is the cluster level at which every member can run these routines.
 	Need Need
 
@@ -176,9 +177,6 @@ func (x *Reach) add(caller, r *catalog.Routine) {
 		return
 	}
 	x.Callees[r] = nil
-	if r.Volatility != "immutable" {
-		x.Need.Raise(Need{log.LevelOwnSettings, "a function that is not marked IMMUTABLE"})
-	}
 	switch {
 	case r.Volatility != "immutable" && !x.ignoresMarks:
 		x.refuse(r, "is not marked IMMUTABLE")
@@ -223,9 +221,6 @@ func (x *Reach) addBody(r *catalog.Routine) {
 		x.refuse(r, "uses %s", p.SessionOnly)
 	}
 	for _, v := range p.Vars {
-		if v.Collation != nil {
-			x.Need.Raise(Need{log.LevelOwnSettings, "COLLATE on a variable"})
-		}
 		if v.Type != nil {
 			x.addTypeName(r, v.Type)
 		}
@@ -300,6 +295,7 @@ func (x *Reach) addCall(r *catalog.Routine, fc *pg.FuncCall, path []string) {
 			}
 			x.builtins[r] = append(x.builtins[r], f)
 			x.Reads |= f.IntroducedSettings()
+			x.CallsHash = x.CallsHash || f.IsHash()
 			if !f.Repeatable() {
 				x.refuse(r, "calls %s()", name)
 			}

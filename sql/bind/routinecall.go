@@ -148,7 +148,7 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	reach := a.reach(o.in, o.Routine)
 	fn.Seals = a.seals(reach)
 	c.f = funcOf(fn)
-	c.f.Routine.Reads = reach.Reads
+	c.f.Routine.Reads, c.f.Routine.CallsHash = reach.Reads, reach.CallsHash
 	if o.Kind == catalog.Aggregate {
 		if err := o.aggregate(c.f, fn, typesOfExprs(c.args)); err != nil {
 			return nil, err

@@ -128,7 +128,9 @@ func (h *sealedHost) Prepare(st *parse.Statement, vars *routine.Variables) (rout
 }
 
 func repeatable(query plan.Node) bool {
-	ok := !plan.Modifies(query) && plan.SessionNeed(query) == ""
+	// A body may compare types without a session. It fails only where it prints the name of one.
+	need := plan.SessionNeed(query)
+	ok := !plan.Modifies(query) && (need == "" || need == plan.TypeNameNeed)
 	plan.EachNode(query, func(n plan.Node) {
 		_, scans := n.(*plan.Scan)
 		ok = ok && !scans

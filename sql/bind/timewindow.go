@@ -157,7 +157,9 @@ func (a *analyzer) windowsOver(n plan.Node, s *scope, fc *pg.FuncCall) (plan.Nod
 	default:
 		return nil, a.at(parse.Location(fc.Args[1]), errs.SQL(codes.DatatypeMismatch, "the time of %s must be a timestamp or a date, not type %s", name, expr.BaseName(ts.Type())))
 	}
-	n = &plan.Filter{Input: n, Cond: finiteTime(ts)}
+	if name != deduplicateFunction || a.o.BeforeExact {
+		n = &plan.Filter{Input: n, Cond: finiteTime(ts)}
+	}
 	switch name {
 	case "tumble":
 		start := plan.BucketStart(lengths[0], ts)
@@ -231,7 +233,7 @@ func sessions(n plan.Node, ts expr.Expr, gap int64, keys []expr.Expr) plan.Node 
 }
 
 // deduplicated keeps the first row of each id, and then the first row that is at least span later than the last row that it has kept.
-// A row whose ids are all NULL repeats no other.
+// A row whose ids are all NULL, or whose time is NULL or infinite, repeats no other.
 func (a *analyzer) deduplicated(n plan.Node, ts expr.Expr, span int64, ids []expr.Expr) plan.Node {
 	boolean := row.T(row.Bool)
 	w := &plan.Window{Output: plan.WithColumn(n, "first", boolean), Input: n, Calls: []plan.WindowCall{{
@@ -243,12 +245,16 @@ func (a *analyzer) deduplicated(n plan.Node, ts expr.Expr, span int64, ids []exp
 		Typ:         boolean,
 	}}}
 	kept := &plan.Filter{Input: w, Cond: plan.ColumnAt(w, len(n.Columns()))}
-	if !a.o.NullIsAnID && len(ids) > 0 {
+	if !a.o.BeforeExact {
+		reasons := []expr.Expr{kept.Cond, &expr.IsNull{Arg: ts}, &expr.Not{Arg: finiteTime(ts)}}
 		var nulls []expr.Expr
 		for _, id := range ids {
 			nulls = append(nulls, &expr.IsNull{Arg: id})
 		}
-		kept.Cond = &expr.Or{Args: []expr.Expr{kept.Cond, expr.Conjunction(nulls)}}
+		if len(ids) > 0 {
+			reasons = append(reasons, expr.Conjunction(nulls))
+		}
+		kept.Cond = &expr.Or{Args: reasons}
 	}
 	return &plan.Project{Output: plan.Output{Cols: n.Columns()}, Input: kept, Exprs: plan.Identity(n)}
 }

@@ -298,8 +298,10 @@ func fromString(from row.OID, t row.Type) CastFunc {
 		return nil
 	case isOIDLike(to) && to != row.Oid && to != row.XID:
 		return func(ctx *Ctx, v row.Value) (row.Value, error) { return regIn(ctx, to, v.Str()) }
+	case to == row.AclItem:
+		return aclItemIn
 	}
-	if e := row.ElementOf(to); isOIDLike(e) && e != row.Oid {
+	if e := row.ElementOf(to); isOIDLike(e) && e != row.Oid || e == row.AclItem {
 		return func(ctx *Ctx, v row.Value) (row.Value, error) {
 			list, err := ctx.format().ParseText(row.T(row.ArrayOf(row.Text)), v.Str())
 			if err != nil {
@@ -317,6 +319,14 @@ func fromString(from row.OID, t row.Type) CastFunc {
 		return withPresentOffset(parse)
 	}
 	return parse
+}
+
+// aclItemIn reads an aclitem. Only a session knows the roles, so a stored definition takes the text as it is.
+func aclItemIn(ctx *Ctx, v row.Value) (row.Value, error) {
+	if ctx == nil || ctx.Env == nil {
+		return v, nil
+	}
+	return described("aclitemin")(ctx, []row.Value{v})
 }
 
 // regIn reads a reg* value: a number, or a name that the session's catalog knows.
@@ -392,6 +402,9 @@ func regOut(ctx *Ctx, t row.OID, v row.Value) (string, error) {
 	case row.RegType:
 		if _, ok := row.Info(row.OID(v.Int())); ok && v.Int() < firstUserType {
 			return TypeName(row.OID(v.Int())), nil
+		}
+		if err := checkTypeIsNamed(ctx, v.Int()); err != nil {
+			return "", err
 		}
 	case row.RegProc:
 		for _, f := range functions {

@@ -60,7 +60,13 @@ func At(now time.Time, zone *time.Location) *Ctx {
 }
 
 // ForDefinition returns the Ctx of a relation's checks, generated columns and index expressions, which a replay computes again.
-func ForDefinition(r *catalog.Relation) *Ctx { return &Ctx{rules: rules{missing: r.FirstMissing()}} }
+func ForDefinition(r *catalog.Relation) *Ctx {
+	// No upgrade fills the indexes of a view again while the view keeps its rules.
+	if r.Kind == catalog.MaterializedView && r.Semantics < catalog.ExactSemantics {
+		return &Ctx{rules: rules{missing: catalog.ExactSemantics}}
+	}
+	return &Ctx{rules: rules{missing: r.FirstMissing()}}
+}
 
 // WithStyle sets how dates and intervals are read and written, and returns c.
 func (c *Ctx) WithStyle(dates row.DateOrder, style row.Style) *Ctx {

@@ -50,8 +50,6 @@ const equalValues = `^=(-?0|0.00|1 day|24:00:00|abc *)$`
 var deliberate = []difference{
 	{names: "right", sql: "'-2147483648'", correctedIn: 150020, reason: "PostgreSQL's negation of the least integer overflows"},
 	{names: "@? @@", sql: `\$[a-z]`, ours: "^ERROR 42704", correctedIn: 150020, reason: "PostgreSQL's operators take a missing variable for null"},
-	{names: "hashint2 hashint4 hashint8 hashtext hashint4extended hashint8extended hashtextextended", ours: "^=",
-		reason: "stored rows, indexes and views hold the numbers of our own hash"},
 	{names: "+ -", sql: `time with(out)? time zone.*'2562047788|'2562047788.*time with|infinity.* - '-2147483648 days|inet - '-9223372036854775808`,
 		reason: "PostgreSQL 15 overflows in an operator without noticing"},
 	{names: "make_interval timezone to_char", sql: `2562047788:|'-?214748364[78]|e30[08]'|1e15|9223372036854775807`, ours: "^ERROR 2200[38]", reason: "it does so in a function, which fails here"},

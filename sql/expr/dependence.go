@@ -4,7 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // NullWith reports whether an expression is certain to be NULL when the parts of it that isNull accepts are NULL.
@@ -73,4 +77,18 @@ func CastNeedsSession(c *Cast) bool {
 	parsesName := isObjectID(c.To) && (isString(from.OID) || from.OID == row.Unknown)
 	printsName := isObjectID(from) && isString(c.To.OID)
 	return parsesName || printsName
+}
+
+// IsTypeOfUserType reports whether a call is pg_typeof of a type that a user has created. Only the catalog has its name.
+func IsTypeOfUserType(c *Call) bool {
+	return c.Func.Routine == nil && c.Func.Name == "pg_typeof" && c.Args[0].Type().CatalogOID() >= firstUserType
+}
+
+// checkTypeIsNamed fails for a user's type if there is no session to name it. A definition of an earlier release goes on without the name.
+func checkTypeIsNamed(ctx *Ctx, oid int64) error {
+	if oid < firstUserType || ctx != nil && ctx.Env != nil || ctx.Predates(catalog.ExactSemantics) {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "the name of a user-defined type is not available in a view, an index or a constraint").
+		WithHint("Compute it in a query or a plain view.")
 }

@@ -28,9 +28,15 @@ func ErrEncrypted(operation string) error {
 		WithHint("Compare with he_lt or he_eq, and decrypt the result on the client. To compare the bytes themselves, use encode(value, 'hex').")
 }
 
+// IsEncrypted reports whether a bytea is an encrypted integer.
+func IsEncrypted(v row.Value) bool {
+	s := v.Str()
+	return len(s) >= MinEncrypted && strings.HasPrefix(s, EncryptedPrefix)
+}
+
 // NotEncrypted returns its argument, and fails if that is an encrypted integer. The binder puts it around stored bytes that are compared.
 var NotEncrypted = internal("not_encrypted(bytea) bytea", 0, func(v row.Value) (row.Value, error) {
-	if s := v.Str(); len(s) >= MinEncrypted && strings.HasPrefix(s, EncryptedPrefix) {
+	if IsEncrypted(v) {
 		return row.Null, ErrEncrypted("compare, sort or group by")
 	}
 	return v, nil

@@ -11,7 +11,7 @@ import (
 func enumOf(f func(numbers []row.Value, args []row.Value) (row.Value, error)) binder {
 	return func(types []row.Type, _ row.Type) evalFunc {
 		e := types[0].Enum()
-		return func(_ *Ctx, args []row.Value) (row.Value, error) {
+		return func(ctx *Ctx, args []row.Value) (row.Value, error) {
 			if e == nil {
 				return row.Null, errs.SQL(codes.DatatypeMismatch, "could not determine actual enum type")
 			}
@@ -20,9 +20,27 @@ func enumOf(f func(numbers []row.Value, args []row.Value) (row.Value, error)) bi
 			for i, l := range labels {
 				numbers[i] = row.NewInt(l.Number)
 			}
-			return f(numbers, args)
+			v, err := f(numbers, args)
+			if err != nil || ctx == nil || ctx.Env == nil { // Only a session has a transaction.
+				return v, err
+			}
+			return v, checkCommitted(e, v)
 		}
 	}
+}
+
+// checkCommitted fails if a label, or an array of labels, has one that the open transaction has added. Errors: 55P04.
+func checkCommitted(e *row.Enum, v row.Value) error {
+	labels := []row.Value{v}
+	if v.Kind() == row.KindList {
+		labels = v.List()
+	}
+	for _, label := range labels {
+		if err := e.CheckCommitted(label.Int()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func enumRange(numbers, args []row.Value) (row.Value, error) {

@@ -24,7 +24,8 @@ func Fold(e Expr) Expr {
 	switch f := folded.(type) {
 	case *Call:
 		isImmutableBuiltin := f.Func.Kind == ScalarFunc && f.Func.Volat == Immutable && f.Func.Routine == nil
-		if !isImmutableBuiltin || !constants(f.Args) || multiplies(f) {
+		// A hash depends on the version of the rules, which only the caller's Ctx has.
+		if !isImmutableBuiltin || !constants(f.Args) || multiplies(f) || f.Func.IsHash() {
 			return folded
 		}
 	case *Cast:
@@ -94,6 +95,9 @@ func foldableCast(c *Cast) bool {
 	}
 	from := row.ScalarOf(c.Arg.Type().OID) // An array is cast element by element.
 	to := row.ScalarOf(c.To.OID)
+	if to == row.AclItem && from != to { // It names roles.
+		return false
+	}
 	switch from {
 	case row.Interval, row.Float4, row.Float8, row.Bytea: // written in the session's style
 		if isString(to) {

@@ -68,6 +68,8 @@ type Func struct {
 	inPostgres bool
 	// readsZone is set by the trait zoneReading.
 	readsZone bool
+	// released is set by WithReleasedHash.
+	released bool
 }
 
 // Accumulator is the state of one aggregate over one group.

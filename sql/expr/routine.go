@@ -18,6 +18,8 @@ type Routine struct {
 	Reads SettingSet
 	// CallsVolatile says that its body may call a volatile routine, whatever it is marked as itself.
 	CallsVolatile bool
+	// CallsHash says that it may call a function for which Func.IsHash holds.
+	CallsHash bool
 	// Collation is that of the call's arguments, or "".
 	Collation string
 }

@@ -27,6 +27,8 @@ func (s Settings) ForView(version catalog.Semantics) Settings {
 	s.checksOffsets = version >= catalog.WatermarkSemantics
 	if version < catalog.WatermarkSemantics {
 		s.missing = catalog.WatermarkSemantics
+	} else if version < catalog.CurrentMapping {
+		s.missing = version + 1
 	}
 	return s
 }

@@ -2,6 +2,7 @@ package expr
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/expr/charset"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // Version is what version() says: clients read PostgreSQL's number in it.
@@ -137,7 +139,7 @@ func formatType(ctx *Ctx, args []row.Value) (row.Value, error) {
 	switch {
 	case args[0].IsNull():
 		return row.Null, nil
-	case args[0].Int() >= firstUserType && ctx.Env != nil:
+	case args[0].Int() >= firstUserType && (ctx.Env != nil || !ctx.Predates(catalog.ExactSemantics)):
 		s, err := regOut(ctx, row.RegType, args[0])
 		return row.NewText(s), err
 	case args[1].IsNull():
@@ -254,6 +256,10 @@ func sizeBytes(a row.Value) (row.Value, error) {
 func toReg(t row.OID) evalFunc {
 	return func(ctx *Ctx, args []row.Value) (row.Value, error) {
 		v, ok, err := regLookup(ctx, t, args[0].Str())
+		// The names of types have a grammar of their own, which may be valid where it is not understood.
+		if e, isSQL := errors.AsType[*errs.Error](err); isSQL && e.State == codes.InvalidName && t != row.RegType && t != RegProcedure {
+			return row.Null, err
+		}
 		if err != nil || !ok {
 			return row.Null, nil
 		}
@@ -305,16 +311,7 @@ func constant(v row.Value) func([]row.Value) (row.Value, error) {
 	return func([]row.Value) (row.Value, error) { return v, nil }
 }
 
-func hashOf(args []row.Value) (row.Value, error) {
-	h := row.Hash64(args[0])
-	if len(args) > 1 {
-		return row.NewInt(int64(h ^ uint64(args[1].Int())*0x9E3779B97F4A7C15)), nil
-	}
-	return row.NewInt(int64(int32(h))), nil
-}
-
-// systemFuncs holds session and system information (PostgreSQL 9.26) and uuids. The hash functions keep PostgreSQL's
-// names and types but not its values.
+// systemFuncs holds session and system information (PostgreSQL 9.26), uuids and hashes.
 var systemFuncs = []def{
 	{"version() text", stable, versionFunc},
 	{"current_database() name", stable, session(currentDatabase)},

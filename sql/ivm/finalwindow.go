@@ -3,11 +3,15 @@ package ivm
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"strings"
 	"sync"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/exec"
@@ -170,6 +174,16 @@ func rangeOffset(b plan.Bound, zoned bool) (micros, slack int64, ok bool) {
 
 const microsPerDay = 24 * 60 * 60 * 1_000_000
 
+// hasFiniteTime fails for a time that the watermark never passes, or has always passed. Such a row would be lost without a trace.
+var hasFiniteTime = &expr.Func{Name: "has_finite_time", Args: []row.OID{row.TimestampTZ}, Ret: row.Bool, Volat: expr.Immutable,
+	Eval: func(_ *expr.Ctx, args []row.Value) (row.Value, error) {
+		if t := args[0]; t.IsNull() || t.Int() == math.MinInt64 || t.Int() == math.MaxInt64 {
+			return row.Null, errs.SQL(codes.NullValueNotAllowed, "deduplicate in a final view got an event whose time is NULL or infinite").
+				WithHint("Deduplicate a view that filters such events out, or set on_fault = 'skip'.")
+		}
+		return row.NewBool(true), nil
+	}}
+
 // compileFinalWindow compiles window functions that wait for the watermark as a state machine. A function such as a running total keeps a few
 // values of state. The row executor computes the other functions over the rows that their frames reach.
 func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[int]bool) (*nodeOutput, error) {
@@ -186,6 +200,9 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	}
 	if c.derived.watermarkSemantics {
 		q.checks = rowArguments(n.Calls)
+	}
+	if c.derived.checksTimes && n.Calls[0].Func == expr.StartsSpan {
+		q.checks = append(q.checks, &expr.Call{Func: hasFiniteTime, Args: n.Calls[0].Args[:1], Typ: row.T(row.Bool)})
 	}
 	if w.following > 0 || w.followingRows > 0 {
 		q.waitsFor = fmt.Sprint("following ", w.following, w.followingRows)

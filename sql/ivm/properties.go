@@ -71,6 +71,8 @@ type deriver struct {
 	sortEncoding row.SortEncoding
 	// alignsLists says that aggregates such as array_agg list the rows of a group in one order. An older view keeps the orders that it has stored.
 	alignsLists bool
+	// checksTimes makes a row without a finite time a fault of a final deduplication. The query of an older view filters such rows out.
+	checksTimes bool
 	// onlyWarns is set if the deriver runs only to collect warnings (warningsOf), and no circuit is compiled from its results.
 	onlyWarns bool
 }
@@ -89,6 +91,7 @@ func newDeriver(o Options) *deriver {
 		hasTimeZone:         o.Settings.Zone != nil,
 		watermarkSemantics:  o.Semantics >= catalog.WatermarkSemantics,
 		hasOrderedOperators: o.Semantics >= catalog.WatermarkSemantics,
+		checksTimes:         o.Semantics >= catalog.ExactSemantics,
 		cache:               map[plan.Node]*properties{},
 		lowered:             map[plan.Node]plan.Node{},
 	}

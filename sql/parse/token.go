@@ -310,3 +310,13 @@ func Tokens(text string) iter.Seq2[int, int] {
 		}
 	}
 }
+
+// ParamWithJunk returns the parameter at a location together with a name that follows it without a space, as in $1a, or "".
+func (s *Statement) ParamWithJunk(location int32) string {
+	z := scanner{s: s.Source, pos: int(location)}
+	if location < 0 || z.at(z.pos) != '$' || z.dollar() != number || !isNameStart(z.at(z.pos)) {
+		return ""
+	}
+	z.name()
+	return s.Source[location:z.pos]
+}

@@ -1,6 +1,7 @@
 package pgcatalog
 
 import (
+	"regexp"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -58,38 +59,32 @@ func itemName(roles *auth.Roles, oid uint32) string {
 	return name
 }
 
-// parseItem reads an aclitem.
+const itemNamePattern = `((?:[[:alnum:]_[:^ascii:]]|"[^"]*")*)`
+
+// itemSyntax matches an aclitem. Its groups are the grantee, the rights and the grantor.
+var itemSyntax = regexp.MustCompile(`^\s*(?:(?:group|user)\s+)?` + itemNamePattern + `\s*=([arwdDxtXUCTcsAR*]*)(?:/\s*` + itemNamePattern + `)?\s*$`)
+
+// quotedPart matches a quoted part of a name in an aclitem.
+var quotedPart = regexp.MustCompile(`"(?:[^"]|"")*"`)
+
+// parseItem reads an aclitem. Without a grantor, its grantor is the first superuser. Errors: 22P02, 42704.
 func parseItem(roles *auth.Roles, s string) (g catalog.Grant, err error) {
-	name := func() string {
-		var b strings.Builder
-		quoted := false
-		for s != "" {
-			switch {
-			case s[0] == '"' && quoted && strings.HasPrefix(s[1:], `"`):
-				s = s[1:]
-				b.WriteByte('"')
-			case s[0] == '"':
-				quoted = !quoted
-			case !quoted && (s[0] == '=' || s[0] == '/'):
-				return b.String()
-			default:
-				b.WriteByte(s[0])
-			}
-			s = s[1:]
-		}
-		return b.String()
+	parts := itemSyntax.FindStringSubmatch(s)
+	if parts == nil || strings.HasSuffix(strings.TrimSpace(s), "/") {
+		return g, errs.SQL(codes.InvalidTextRepresentation, "invalid input syntax for type aclitem: \"%s\"", s).WithHint("Write grantee=privileges/grantor.")
 	}
-	find := func(name string) uint32 {
+	find := func(spelled string, otherwise uint32) uint32 {
+		name := quotedPart.ReplaceAllStringFunc(spelled, func(q string) string { return strings.ReplaceAll(q[1:len(q)-1], `""`, `"`) })
 		if r := roles.ByName(name); r != nil {
 			return r.OID
 		}
-		if name != "" {
+		if name != "" && err == nil {
 			err = errs.SQL(codes.UndefinedObject, "role %q does not exist", name)
 		}
-		return catalog.Everybody
+		return otherwise
 	}
-	g.To = find(name())
-	rights, _, _ := strings.Cut(strings.TrimPrefix(s, "="), "/")
+	g.To, g.By = find(parts[1], catalog.Everybody), find(parts[3], roles.Root().Role.OID)
+	rights := parts[2]
 	for i, c := range rights {
 		at := strings.IndexRune(catalog.Letters, c)
 		if at < 0 {
@@ -99,10 +94,6 @@ func parseItem(roles *auth.Roles, s string) (g catalog.Grant, err error) {
 		if strings.HasPrefix(rights[i+1:], "*") {
 			g.Options |= 1 << at
 		}
-	}
-	if _, by, ok := strings.Cut(s, "/"); ok {
-		s = by
-		g.By = find(name())
 	}
 	return g, err
 }
@@ -118,6 +109,14 @@ var grantFunctions = map[string]function{
 			return row.Null, nil
 		}
 		return aclText(d.session.Subject().Roles, class.Default(uint32(args[1].Int()))), nil
+	},
+	"aclitemin": func(d *describer, args []row.Value) (row.Value, error) {
+		roles := d.session.Subject().Roles
+		g, err := parseItem(roles, args[0].Str())
+		if err != nil {
+			return row.Null, err
+		}
+		return aclText(roles, catalog.ACL{g}).List()[0], nil
 	},
 	"aclexplode": func(d *describer, args []row.Value) (row.Value, error) {
 		var out []row.Value
@@ -138,7 +137,7 @@ var grantFunctions = map[string]function{
 		return row.NewList(out), nil
 	},
 	"has_table_privilege":      relationPrivilege(false),
-	"has_sequence_privilege":   relationPrivilege(false),
+	"has_sequence_privilege":   sequencePrivilege,
 	"has_any_column_privilege": relationPrivilege(true),
 	"has_column_privilege":     columnPrivilege,
 	"has_schema_privilege": objectPrivilege(2, catalog.ClassSchema, func(d *describer, v row.Value) (*catalog.Access, error) {
@@ -305,6 +304,21 @@ func (d *describer) absent(v row.Value) row.Value {
 		}
 	}
 	return boolean(false)
+}
+
+func sequencePrivilege(d *describer, args []row.Value) (row.Value, error) {
+	given := args[len(args)-2]
+	r, err := d.relationGiven(given)
+	if err != nil {
+		return row.Null, err
+	}
+	if r != nil && r.Kind != catalog.Sequence {
+		return row.Null, errs.SQL(codes.WrongObjectType, "\"%s\" is not a sequence", r.Name)
+	}
+	if r == nil && !d.absent(given).IsNull() {
+		return row.Null, errs.SQL(codes.WrongObjectType, "an index is not a sequence")
+	}
+	return relationPrivilege(false)(d, args)
 }
 
 func relationPrivilege(anyColumn bool) function {

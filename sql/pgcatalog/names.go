@@ -2,6 +2,7 @@ package pgcatalog
 
 import (
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -18,8 +19,33 @@ var parseIdent = expr.Lookup("parse_ident", row.Text)
 // quote is an identifier as it can be typed.
 func quote(name string) string { return expr.QuoteIdent(name) }
 
-// names splits a qualified name. Error: 42602.
-func names(s string) ([]string, error) {
+const namePart = `\s*("(?:[^"]|"")*"|[^\s."][^\s.]*)\s*`
+
+var (
+	qualifiedName = regexp.MustCompile(`^` + namePart + `(?:\.` + namePart + `)*$`)
+	partOfName    = regexp.MustCompile(namePart)
+	upperCase     = regexp.MustCompile(`[A-Z]+`)
+)
+
+// names splits a qualified name. Unlike an identifier, a part without quotes may have any character but a space or a dot. Error: 42602.
+func names(s string) (out []string, _ error) {
+	if !qualifiedName.MatchString(s) {
+		return nil, errs.SQL(codes.InvalidName, "invalid name syntax")
+	}
+	for _, match := range partOfName.FindAllStringSubmatch(s, -1) {
+		part := match[1]
+		if part[0] == '"' {
+			part = strings.ReplaceAll(part[1:len(part)-1], `""`, `"`)
+		} else {
+			part = upperCase.ReplaceAllStringFunc(part, strings.ToLower)
+		}
+		out = append(out, row.Clip(part, 63))
+	}
+	return out, nil
+}
+
+// identifiers splits a qualified name of SQL's grammar. Error: 42602.
+func identifiers(s string) ([]string, error) {
 	v, err := parseIdent.Eval(expr.InZone(nil), []row.Value{text(s)})
 	if err != nil {
 		return nil, errs.SQL(codes.InvalidName, "invalid name syntax")
@@ -115,7 +141,7 @@ var nameFunctions = map[string]function{
 		return some(s), nil
 	},
 	"regtypein": func(d *describer, args []row.Value) (row.Value, error) {
-		parts, err := names(strings.TrimSuffix(args[0].Str(), "[]"))
+		parts, err := identifiers(strings.TrimSuffix(args[0].Str(), "[]"))
 		if err != nil {
 			return row.Null, err
 		}

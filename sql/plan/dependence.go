@@ -66,6 +66,9 @@ func ConflictingSettings(view *catalog.Relation, query Node, session expr.Settin
 	return different & SettingsRead(query)
 }
 
+// TypeNameNeed is the SessionNeed of a query that needs nothing but the name of a type.
+const TypeNameNeed = "pg_typeof() of a user-defined type"
+
 // SessionNeed names a part of a query that only a session can evaluate, or returns "".
 func SessionNeed(q Node) (what string) {
 	WalkAll(q, func(e expr.Expr, _ int) {
@@ -73,6 +76,8 @@ func SessionNeed(q Node) (what string) {
 		case *expr.Call:
 			if e.Func.NeedsSession() {
 				what = e.Func.Name + "()"
+			} else if what == "" && expr.IsTypeOfUserType(e) {
+				what = TypeNameNeed
 			}
 		case *expr.Cast:
 			if expr.CastNeedsSession(e) {

@@ -15,9 +15,10 @@ type IndexProgram struct {
 	ctx   *expr.Ctx
 	Exprs []expr.Expr
 	eval  []expr.Evaluator
-	// reads has the settings on which each expression may depend, and hasUnstableCast marks those with a cast that may read more.
-	reads           []expr.SettingSet
-	hasUnstableCast []bool
+	// reads has the settings on which each expression may depend, and mayDiffer marks those whose value in a query may be another all
+	// the same: they have a cast that may read more, or a hash of an earlier release.
+	reads     []expr.SettingSet
+	mayDiffer []bool
 }
 
 // Serves reports whether a query may use an index of the relation. Entries are computed with the default settings, so the query must have
@@ -28,7 +29,7 @@ func (p *IndexProgram) Serves(x *catalog.Index, hasDefaults func(expr.SettingSet
 			return false
 		}
 		reads := p.reads[-1-place]
-		return p.hasUnstableCast[-1-place] || reads.Has(expr.Today) || reads != 0 && !hasDefaults(reads)
+		return p.mayDiffer[-1-place] || reads.Has(expr.Today) || reads != 0 && !hasDefaults(reads)
 	}
 	return !differs(x.Where) && !slices.ContainsFunc(x.Columns, differs)
 }
@@ -38,7 +39,7 @@ func NewIndexProgram(r *catalog.Relation, exprs []expr.Expr) (*IndexProgram, err
 	p := &IndexProgram{Exprs: exprs, ctx: expr.ForDefinition(r), eval: make([]expr.Evaluator, len(exprs))}
 	for i, e := range exprs {
 		p.reads = append(p.reads, expr.SettingsReadWithin(e))
-		p.hasUnstableCast = append(p.hasUnstableCast, expr.HasUnstableCast(e))
+		p.mayDiffer = append(p.mayDiffer, expr.HasUnstableCast(e) || p.ctx.Predates(catalog.ExactSemantics) && expr.CallsHash(e))
 		var err error
 		if p.eval[i], err = expr.Compile(e); err != nil {
 			return nil, err

@@ -28,7 +28,10 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 		if rel.Mapping < catalog.LocaleSemantics && expr.Corrected(e) {
 			return true
 		}
-		return rel.Mapping < next.Mapping && expr.CorrectedLately(e)
+		if rel.Mapping < catalog.ExactSemantics && next.Mapping >= catalog.ExactSemantics && expr.CallsHash(e) {
+			return true
+		}
+		return rel.Mapping < catalog.WatermarkSemantics && expr.CorrectedLately(e)
 	}
 	// A place in an index is a column number, or -1, -2 and so on for the first, second and later expressions of the relation.
 	corrected := func(place int) (found bool) {

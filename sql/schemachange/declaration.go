@@ -11,6 +11,9 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -153,7 +156,7 @@ func (d *Database) lacksRules(rel *catalog.Relation) bool {
 	hasExpression := func(c catalog.Column) bool { return c.Generated != "" || c.Default != "" || c.Domain != nil }
 	computes := len(rel.Checks) > 0 || len(rel.Exprs) > 0 || slices.ContainsFunc(rel.Columns, hasExpression)
 	concerned := rel.Mapping < catalog.LocaleSemantics || refersToOwnIndex(rel) || rel.Options["watermark"] != "" || computes
-	return concerned && rel.Mapping < d.chooseMapping()
+	return rel.Mapping < d.chooseMapping() && (concerned || len(bind.ComparedBytes(rel)) > 0)
 }
 
 // RaiseMappings gives the relations of an earlier release a definition with the current mapping. Their earlier records keep their meaning.
@@ -178,11 +181,24 @@ func (s *Changer) RaiseMappings(ctx context.Context) error {
 	return nil
 }
 
-// RaiseWatermarks is RaiseMappings for the streams with a watermark, while other sessions run.
+// indexesReleasedHash reports whether an index of a table may hold hashes from before catalog.ExactSemantics.
+func indexesReleasedHash(rel *catalog.Relation) bool {
+	p := plan.ProgramOf(rel)
+	return rel.Mapping < catalog.ExactSemantics && p != nil && slices.ContainsFunc(p.Exprs, expr.CallsHash)
+}
+
+// awaitsRaise reports whether a new version of a table must keep its Mapping, because only definer.raised fills its indexes again.
+func (d *definer) awaitsRaise(r *catalog.Record) bool {
+	old, exists := d.s.snapshot().ByID(r.ID)
+	return exists && r.Relation.Mapping == old.Mapping && indexesReleasedHash(old)
+}
+
+// RaiseWatermarks is RaiseMappings for the streams with a watermark and the tables with an index on a hash, while other sessions run.
 func (s *Changer) RaiseWatermarks(ctx context.Context) error {
 	findOld := func() []*catalog.Relation {
 		return slices.DeleteFunc(s.db.o.Catalog.Current().Relations(), func(r *catalog.Relation) bool {
-			return r.Kind != catalog.Stream || r.Options["watermark"] == "" || !s.db.lacksRules(r)
+			hasWatermark := r.Kind == catalog.Stream && r.Options["watermark"] != ""
+			return !hasRecords(r) || !hasWatermark && !indexesReleasedHash(r) || !s.db.lacksRules(r)
 		})
 	}
 	for len(findOld()) > 0 {

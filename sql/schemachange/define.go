@@ -129,9 +129,12 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if err := d.keepsTriggers(r); err != nil {
 			return err
 		}
+		if err := d.comparesNoEncrypted(r); err != nil {
+			return err
+		}
 		r.Owner = d.s.who().Role.Name
 		d.place(r)
-		if r.Relation != nil && hasRecords(r.Relation) {
+		if r.Relation != nil && hasRecords(r.Relation) && !d.awaitsRaise(r) {
 			r.Relation.Mapping = d.s.db.chooseMapping()
 		}
 		d.s.keepDistinct(r.Relation)

@@ -23,11 +23,6 @@ func (d *definer) completeStream(rel *catalog.Relation) error {
 	case keyed && d.s.db.shared():
 		return errs.SQL(codes.FeatureNotSupported, "a keyed stream is not supported with --brokers").
 			WithDetail("Producers write to the Kafka cluster directly, so the server cannot number or refuse their events.")
-	case !keyed && rel.Options[catalog.SystemColumnsOption] == "false":
-		if rel.Options[catalog.ShardKeyOption] == catalog.SystemPartition && rel.ColumnIndex(catalog.SystemPartition) < 0 {
-			rel.Columns = append(slices.Clip(rel.Columns), catalog.PlaceColumns[0])
-		}
-		return nil
 	}
 	rel.Columns = slices.Concat(rel.Columns, rel.MissingPlaceColumns())
 	if !keyed {

@@ -17,7 +17,7 @@ func (d *definer) checkLevel(r *catalog.Record) error {
 	if level >= log.Level || r.Dropped || catalog.IsTemporary(r.ID) {
 		return nil
 	}
-	if need := NeedOf(d.s.snapshot(), r); need.Level > level {
+	if need := needOf(d.s.snapshot(), r); need.Level > level {
 		return notUpgraded(need.What)
 	}
 	return nil
@@ -27,14 +27,11 @@ func notUpgraded(what string) error {
 	return errs.SQL(codes.FeatureNotSupported, "%s is not supported until all members of the cluster are upgraded", what)
 }
 
-// NeedOf returns the level that a record needs for its kind, its types, its options and the functions of its texts.
-func NeedOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
+// needOf returns the level that a record needs for its types, its options and the functions of its texts.
+func needOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 	var texts []bind.Text
 	switch {
-	case r.Routine != nil:
-		need = bind.Need{Level: log.LevelChecked, What: "a function"}
 	case r.Type != nil && r.Type.IsComposite():
-		need = bind.Need{Level: log.LevelChecked, What: "a composite type"}
 		for _, f := range r.Type.Fields {
 			need.Raise(bind.NeedOfType(f.Type.OID))
 		}
@@ -44,7 +41,6 @@ func NeedOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 	case r.Publication != nil:
 		need = ddl.NeedOfPublicationOptions(r.Publication.Options)
 		for _, s := range r.Publication.Selections {
-			need.Raise(bind.Need{Level: log.LevelChecked, What: "a publication with a row filter or a column list"})
 			need.Raise(bind.NeedOfSQL(s.Where))
 		}
 	case r.Relation != nil:
@@ -52,7 +48,7 @@ func NeedOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 		_, texts = bind.Texts(r.Relation)
 	}
 	for _, t := range texts {
-		need.Raise(t.Need(snap))
+		need.Raise(bind.NeedOfSQL(*t.SQL))
 		for _, reach := range pinnedBy(snap, t) {
 			need.Raise(reach.Need)
 		}
@@ -62,12 +58,6 @@ func NeedOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 
 func needOfRelation(rel *catalog.Relation) bind.Need {
 	need := ddl.NeedOfRelationOptions(rel.Options)
-	if rel.Kind == catalog.MaterializedView && rel.DeclaredShardKey() >= 0 {
-		need.Raise(bind.Need{Level: log.LevelOwnSettings, What: "a materialized view with a shard_key"})
-	}
-	if len(rel.Triggers) > 0 {
-		need.Raise(bind.Need{Level: log.LevelChecked, What: "a trigger"})
-	}
 	for i := range rel.Columns {
 		need.Raise(bind.NeedOfType(rel.Columns[i].Type.OID))
 	}

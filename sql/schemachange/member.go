@@ -41,7 +41,7 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 			continue
 		}
 		several := len(relations) > 1 && !sendsOnlyJSONEvents(p, relations...)
-		if err := d.addMembers(p, r, copies(p, r), several); err != nil {
+		if err := d.addMembers(p, r, p.Is("copy_data"), several); err != nil {
 			return err
 		}
 	}
@@ -62,15 +62,6 @@ func sendsEvents(r *catalog.Relation) bool { return r.OnlyAdds() || r.Kind == ca
 func sendsOnlyJSONEvents(p *catalog.Publication, relations ...*catalog.Relation) bool {
 	sendsChanges := func(r *catalog.Relation) bool { return !sendsEvents(r) }
 	return !slices.ContainsFunc(relations, sendsChanges) && p.Option("format") == "json"
-}
-
-// copies reports whether a publication begins with the rows that a relation has. CREATE PUBLICATION stores the default of
-// copy_data, because a stored publication without the option leaves out the history of streams.
-func copies(p *catalog.Publication, r *catalog.Relation) bool {
-	if r.Kind == catalog.Stream {
-		return p.Options["copy_data"] == "true" && p.Semantics >= catalog.StreamSemantics
-	}
-	return p.Is("copy_data")
 }
 
 // sendCommitted waits a limited time until members have sent all committed changes, while the old definitions still apply. Whatever is left

@@ -55,7 +55,8 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	var old *catalog.Publication
 	if st.Create {
 		old = &catalog.Publication{ID: d.id(), Database: s.snapshot().Within(), AllTables: st.AllTables, Access: catalog.Access{Owner: owner(s.who().Role.OID)}}
-		old.Semantics, old.Options = catalog.WatermarkSemantics, map[string]string{"copy_data": "true"}
+		// The default of copy_data is stored, or storeCopyData would take the publication for one of an earlier release.
+		old.Semantics, old.Options = s.db.chooseMapping(), map[string]string{"copy_data": "true"}
 	} else if old, err = s.ownPublication(st.Name); err != nil {
 		return err
 	}

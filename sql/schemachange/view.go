@@ -70,7 +70,7 @@ func ViewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error)
 		Stored:            true,
 		Unlocked:          true,
 		GuardsComparisons: rel.GuardsComparisons,
-		NullIsAnID:        rel.Semantics < catalog.ExactSemantics,
+		BeforeExact:       rel.Semantics < catalog.ExactSemantics,
 	})
 	if err != nil {
 		return nil, err

@@ -201,8 +201,16 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	if binding != "" {
 		l.grant.meaning += binding + string(fingerprint[:]) + r.Claims
 	}
-	if binding != "" || l.dependsOnRole(p.plan.Input()) {
+	dependsOnRole := l.dependsOnRole(p.plan.Input())
+	if binding != "" || dependsOnRole {
 		l.owner = fmt.Sprintln(s.identity.login, s.who().Role.Name) + binding
+	}
+	if dependsOnRole { // The role's defaults may change while its subscriber is away.
+		settings := l.ctx.Settings()
+		l.owner += fmt.Sprintf("%s %v %v %q", settings.Location(), settings.Dates, settings.Style, l.path)
+		for _, r := range l.named {
+			l.owner += " " + parse.QuoteName(r.Schema)
+		}
 	}
 	return l, nil
 }
@@ -273,7 +281,7 @@ func (s *Session) prepareLive(ctx context.Context, text string) (*prepared, erro
 	return p, s.mayReadRejected(p)
 }
 
-// Owner returns a text that identifies the subscriber's role and arguments if the same query can give another subscriber other rows. It returns
+// Owner returns a text that identifies the subscriber's role, settings and arguments if the same query can give another subscriber other rows. It returns
 // "" if all subscribers get the same rows.
 func (l *Live) Owner() string { return l.owner }
 

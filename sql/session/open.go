@@ -130,6 +130,8 @@ func (d *Database) newSession(database delta.RelationID, user string, client map
 				if !slices.ContainsFunc(slices.Collect(maps.Keys(client)), func(given string) bool { return settings.Key(given) == settings.Key(name) }) {
 					return nil, e.WithHint("Role %s has set it. Run ALTER ROLE ... RESET %s, or connect with another value in PGOPTIONS.", role.Name, name)
 				}
+			} else if settings.IsInvalidName(err) { // A policy may read the setting.
+				s.settings.Fix(settings.Key(name), value)
 			} else if err != nil {
 				s.warn(codes.InvalidParameterValue, "%v: role %s has set it, its default is used", err, role.Name)
 			}

@@ -20,6 +20,7 @@ import (
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/routine"
+	"github.com/miracledb/miracledb/sql/settings"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -89,7 +90,9 @@ func (h *host) Enter(called *catalog.Routine, sealed bool) (routine.Host, *catal
 		name, value, _ := strings.Cut(setting, "=")
 		// The setting role is saved too, because a change of session_authorization resets it.
 		callee.restore = append(callee.restore, s.settings.Keep(name), s.settings.Keep("role"))
-		if err := s.setOne(&plan.Set{Name: name, Value: value, Local: true}); err != nil {
+		if err := s.setOne(&plan.Set{Name: name, Value: value, Local: true}); settings.IsInvalidName(err) {
+			s.settings.SetCustom(name, value)
+		} else if err != nil {
 			callee.Leave()
 			return nil, nil, err
 		}

@@ -36,6 +36,9 @@ func (d *Database) Start(ctx context.Context) error {
 	if err := s.changer.UpgradeIndexes(ctx); err != nil {
 		return err
 	}
+	if err := s.changer.UpgradeOptions(ctx); err != nil {
+		return err
+	}
 	ticket, err := d.MarkTimeInReserve(ctx, "start") // A server with a full disk must start, so that a DROP can free space.
 	if err == nil {
 		err = ticket.Wait(ctx)

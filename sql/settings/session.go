@@ -1,7 +1,9 @@
 package settings
 
 import (
+	"errors"
 	"maps"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -148,14 +150,11 @@ func (s *Session) SearchPath(user string) []string {
 	return path
 }
 
-// check says whether a setting can have a value now, and gives the value as it is kept. Errors: 42704, 55P02, 22023, 0A000.
+// check says whether a setting can have a value now, and gives the value as it is kept. Errors: 42704, 42602, 55P02, 22023, 0A000.
 func check(low, name, value string, starting bool) (string, error) {
 	p := byName[low]
 	if p == nil {
-		if !customName(name) {
-			return "", errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", name)
-		}
-		return value, nil
+		return value, checkCustomName(name)
 	}
 	if err := p.changeable(starting); err != nil {
 		return "", err
@@ -183,16 +182,19 @@ func (p *Parameter) changeable(starting bool) error {
 	return errs.SQL(codes.CantChangeRuntimeParam, "parameter %q cannot be changed%s", p.Name, reason)
 }
 
-// customName reports whether a program may keep a value of its own under a name: two identifiers or more with dots between them.
-func customName(name string) bool {
-	parts := strings.Split(name, ".")
-	for _, p := range parts {
-		startsWithDigit := p != "" && p[0] >= '0' && p[0] <= '9'
-		if p == "" || startsWithDigit || strings.ContainsAny(p, " \t\n\"'=,;()") {
-			return false
-		}
+// customName matches the names under which a program may keep a value of its own: two identifiers or more with dots between them.
+var customName = regexp.MustCompile(`^[A-Za-z_[:^ascii:]][\w$[:^ascii:]]*(\.[A-Za-z_[:^ascii:]][\w$[:^ascii:]]*)+$`)
+
+// checkCustomName checks a name that no parameter has. Errors: 42704, 42602.
+func checkCustomName(name string) error {
+	switch {
+	case !strings.Contains(name, "."):
+		return errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", name)
+	case !customName.MatchString(name):
+		return errs.SQL(codes.InvalidName, "invalid configuration parameter name %q", name).
+			WithDetail("The name of a custom parameter is two or more identifiers with dots between them.")
 	}
-	return len(parts) > 1
+	return nil
 }
 
 // Set gives a setting a value; local ends it with the transaction.
@@ -209,17 +211,26 @@ func (s *Session) Set(name, value string, local bool) error {
 	return nil
 }
 
+// SetCustom is SET LOCAL of a custom setting whose name is not checked, because a stored function may have an invalid one.
+func (s *Session) SetCustom(name, value string) { s.put(Key(name), &value, true) }
+
+// IsInvalidName reports whether an error says that the name of a custom setting is not one of identifiers.
+func IsInvalidName(err error) bool {
+	e, ok := errors.AsType[*errs.Error](err)
+	return ok && e.State == codes.InvalidName
+}
+
 // Default is RESET: it restores the value that a setting had at the session's start.
 func (s *Session) Default(name string, local bool) error {
 	low := Key(name)
-	p := byName[low]
-	if p == nil && !customName(name) {
-		return errs.SQL(codes.UndefinedObject, "unrecognized configuration parameter %q", name)
+	var err error
+	if p := byName[low]; p != nil {
+		err = p.changeable(false)
+	} else {
+		err = checkCustomName(name)
 	}
-	if p != nil {
-		if err := p.changeable(false); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	s.put(low, nil, local)
 	return nil

@@ -48,6 +48,7 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		check.Domain = true
 		cs = append(cs, check)
 	}
+	cs = append(cs, encryptedChecks(rel)...)
 	if len(rel.Exprs) == 0 {
 		return cs, nil
 	}
@@ -145,7 +146,9 @@ const compiledTables = 4096
 
 // rules returns the Rules for SQL's rows of a relation, from a cache.
 func (d *Database) rules(rel *catalog.Relation) (*ingest.Rules, error) {
-	mayHaveRule := func(c catalog.Column) bool { return c.Generated != "" || c.Domain != nil || c.Options != nil }
+	mayHaveRule := func(c catalog.Column) bool {
+		return c.Generated != "" || c.Domain != nil || c.Options != nil || c.Type.OID == row.Bytea
+	}
 	if len(rel.Checks)+len(rel.Exprs) == 0 && !slices.ContainsFunc(rel.Columns, mayHaveRule) {
 		return noRules, nil
 	}

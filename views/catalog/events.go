@@ -18,9 +18,6 @@ const (
 	TagsOption    = "tags"
 )
 
-// SystemColumnsOption says whether a stream without a key stores the PlaceColumns. It is on for new streams by default.
-const SystemColumnsOption = "system_columns"
-
 // The hidden columns of a stream. Only a keyed stream has SystemRevision.
 const (
 	SystemRevision  = "_revision"

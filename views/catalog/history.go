@@ -62,9 +62,14 @@ func (h *history) noteWidths(s *Snapshot, before, after *Relation) {
 
 // WidthFor returns how many columns a relation had when an earlier release stored the query of a view, or 0 if that is not known.
 func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
+	r, exists := c.Current().ByID(id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.history.widths[view.ID][id]
+	width := c.mu.history.widths[view.ID][id]
+	if exists && width > 0 { // System columns that were added later change neither * nor a whole row.
+		width = r.widthWithSystemColumns(width)
+	}
+	return width
 }
 
 // note updates the history for the record of the object id, which has turned the snapshot old into s.
@@ -89,9 +94,24 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	case after == nil:
 		delete(h.created, id)
 		delete(h.reshaped, id)
+	case gainsOnlySystemColumns(before, after): // No earlier query reads them.
 	case !slices.EqualFunc(before.Columns, after.Columns, readsSameValue) || after.Kind == View && before.Query != after.Query:
 		h.reshaped[id] = at
 	}
+}
+
+// gainsOnlySystemColumns reports whether a stream's columns have changed by nothing but more hidden ones.
+func gainsOnlySystemColumns(before, after *Relation) bool {
+	n := len(before.Columns)
+	return n < len(after.Columns) && after.widthWithSystemColumns(n) == len(after.Columns) && slices.EqualFunc(before.Columns, after.Columns[:n], readsSameValue)
+}
+
+// widthWithSystemColumns extends a number of leading columns by the system columns that follow them at once.
+func (r *Relation) widthWithSystemColumns(width int) int {
+	for system := r.SystemColumns(); slices.Contains(system, width); {
+		width++
+	}
+	return width
 }
 
 // noteType is note for a type. The old definition, was, is nil if the record creates the type. The new definition, is, is nil if the record

@@ -81,7 +81,9 @@ func DecodeRecord(value []byte) (*Record, error) {
 	}
 	if r.Relation != nil {
 		r.Relation.ID, r.Relation.Version = r.ID, r.Version
-		delete(r.Relation.Options, "on_reused_id") // stored definitions may have it, and a dump with it would not load
+		// Stored definitions may have these former options, and a dump with one would not load.
+		delete(r.Relation.Options, "on_reused_id")
+		delete(r.Relation.Options, "system_columns")
 	}
 	if r.Type != nil {
 		r.Type.ID = r.ID

@@ -422,9 +422,6 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 		}
 	}
 	if reset {
-		if _, ok := unset[catalog.SystemColumnsOption]; ok {
-			return errs.SQL(codes.FeatureNotSupported, "parameter %q cannot be reset", catalog.SystemColumnsOption).WithHint("Set it to true or false.")
-		}
 		return putInForce(x.rel, unset)
 	}
 	set, err := x.a.optionsOf(list, x.rel.Kind)
@@ -438,9 +435,6 @@ func (x *alteration) setOptions(c *pg.AlterTableCmd) error {
 		x.rel.Options[k] = v
 	}
 	if err := putInForce(x.rel, set); err != nil {
-		return err
-	}
-	if err := x.setSystemColumns(set[catalog.SystemColumnsOption]); err != nil {
 		return err
 	}
 	return eventTime(x.rel)

@@ -36,6 +36,10 @@ func (a *checker) createView(n *pg.ViewStmt) (plan.Statement, error) {
 	if err := a.checkedView(rel, n); err != nil {
 		return nil, err
 	}
+	if n.View.Schemaname != "" && schema != catalog.TemporarySchema && slices.ContainsFunc(rel.DependsOn, catalog.IsTemporary) {
+		return nil, errs.SQL(codes.InvalidTableDefinition, "cannot create temporary relation in non-temporary schema").
+			WithDetail("View %q reads a temporary relation.", rel.Name)
+	}
 	return &plan.CreateRelation{Relation: rel, Replace: n.Replace, Query: q}, a.freeName(schema, rel.Name)
 }
 

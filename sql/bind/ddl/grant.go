@@ -144,7 +144,10 @@ func (a *checker) grantObject(class catalog.Class, n *pg.Node) (plan.Object, err
 	case catalog.ClassFunction:
 		return a.grantFunction(n.GetObjectWithArgs())
 	case catalog.ClassLanguage:
-		for oid, known := range map[delta.RelationID]string{12: "internal", 13: "c", 14: "sql", bind.PLpgSQL: "plpgsql"} {
+		if name == "internal" || name == "c" {
+			return plan.Object{}, errs.SQL(codes.WrongObjectType, "language %q is not trusted", name).WithDetail("An untrusted language has no privileges.")
+		}
+		for oid, known := range map[delta.RelationID]string{14: "sql", bind.PLpgSQL: "plpgsql"} {
 			if known == name {
 				return plan.Object{Class: class, ID: oid, Name: name}, nil
 			}

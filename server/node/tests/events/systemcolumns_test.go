@@ -66,8 +66,7 @@ func TestSystemColumnsYieldToOtherNames(t *testing.T) {
 		"SELECT _offset FROM e, t":                   "42702",
 		"ALTER TABLE s ADD _position text":           "2BP01",
 		"ALTER TABLE s RENAME n TO _position":        "2BP01",
-		"ALTER TABLE s SET (system_columns = false)": "2BP01",
-		"ALTER TABLE e SET (system_columns = false)": "0A000",
+		"ALTER TABLE s SET (system_columns = false)": "22023",
 		"ALTER TABLE e ADD _offset int":              "42701",
 		"ALTER TABLE s ADD CHECK (_offset < 1)":      "42P10",
 		"CREATE FUNCTION f(_offset int) RETURNS int8 RETURN (SELECT count(*) FROM s WHERE n > _offset)": "42702",
@@ -78,20 +77,6 @@ func TestSystemColumnsYieldToOtherNames(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT sum(_partition) FROM w", "0")
 	fixture.ProduceValues(t, s.Kafka, "s", `{"_offset": 5, "_timestamp": "new"}`)
 	nodetest.Eventually(t, c, "SELECT *, _partition FROM s ORDER BY 1", "1|old|0\n1|old|0\n5|new|0")
-}
-
-func TestSystemColumnsAreAddedAndDropped(t *testing.T) {
-	s, c := start(t)
-	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only, format = 'csv', system_columns = false)", "CREATE MATERIALIZED VIEW v AS SELECT * FROM s")
-	nodetest.Refused(t, c, "SELECT _offset FROM s", "42703")
-	fixture.ProduceValues(t, s.Kafka, "s", "1")
-	nodetest.Exec(t, c, "ALTER TABLE s SET (system_columns)", "ALTER TABLE s ADD m int")
-	fixture.ProduceValues(t, s.Kafka, "s", "2,3")
-	nodetest.Eventually(t, c, "SELECT *, _offset FROM s ORDER BY n", "1||\n2|3|1")
-	nodetest.Exec(t, c, "ALTER TABLE s SET (system_columns = false)")
-	nodetest.Refused(t, c, "SELECT _offset FROM s", "42703")
-	fixture.ProduceValues(t, s.Kafka, "s", "4,5")
-	nodetest.Eventually(t, c, "SELECT sum(m), (SELECT sum(n) FROM v) FROM s", "8|7")
 }
 
 // pg_dump and psql find the grants of columns in pg_attribute.

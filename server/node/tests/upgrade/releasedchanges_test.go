@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // Release f0cf5dfe8736 has written this directory. The stream r had CHECK (n > 0) and the default 'C' at token 1/5. It then got the records 1
@@ -49,6 +50,9 @@ func TestTokensKeysAndSchemasOfARelease(t *testing.T) {
 	const rows = `{"id":2,"n":1,"unit":"C"}` + "\n" + `{"id":3,"n":-1,"unit":"K"}` + "\n" + `{"id":4,"n":4,"unit":"K"}` + "\n" + `{"id":5,"n":5,"unit":"K"}`
 	if got := strings.Join(sent, "\n"); got != rows {
 		t.Errorf("a subscriber gets\n%s", got)
+	}
+	if options := s.Catalog.Current().In(catalog.DatabaseID).Publication("paused").Options; options["copy_data"] != "false" {
+		t.Errorf("the publication has the options %v", options)
 	}
 	nodetest.Exec(t, c, "ALTER PUBLICATION paused SET (enabled)")
 	nodetest.Eventually(t, c, `SELECT _value FROM "out" ORDER BY _offset`, rows)

@@ -35,6 +35,7 @@ func TestDefaultsOfARelease(t *testing.T) {
 	old, err := pgx.Connect(t.Context(), s.DSN()+"&user=old")
 	fixture.MustSucceed(t, err)
 	nodetest.Expect(t, old, "SELECT current_setting('miracledb.read'), string_agg(id::text, ' ' ORDER BY id) FROM t", "latest|77 16843009")
+	nodetest.Expect(t, c, "SELECT rolconfig FROM pg_roles WHERE rolname = 'old'", "{miracledb.read=latest}")
 	fixture.MustSucceed(t, old.Close(t.Context()))
 	s.CheckReplay(t)
 }
