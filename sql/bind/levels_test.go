@@ -48,7 +48,7 @@ func TestEveryFunctionHasItsLevel(t *testing.T) {
 }
 
 func TestEveryTypeHasItsLevel(t *testing.T) {
-	const inPreviousRelease = 51
+	const inPreviousRelease = 50
 	count := 0
 	for _, d := range row.Descriptors() {
 		if bind.NeedOfType(d.OID).Level == 0 {
