@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -168,6 +169,10 @@ func (d *Database) planningInputs() planningInputs {
 func (p *StandingPlan) inspect(s *Session, prep *prepared) error {
 	if err := checkReadOnlyQuery(p.Plan); err != nil {
 		return err
+	}
+	isRegType := func(t row.Type) bool { return row.ScalarOf(t.OID) == row.RegType }
+	if slices.ContainsFunc(p.Plan.OutputTypes(), isRegType) && plan.SessionNeed(p.Plan) == plan.TypeNameNeed { // A subscriber gets a regtype as a number.
+		return errs.SQL(codes.FeatureNotSupported, "a live query cannot return %s", plan.TypeNameNeed).WithHint("Cast it to text.")
 	}
 	var reads Reads
 	if err := reads.add(p.Plan, prep.catalog); err != nil {

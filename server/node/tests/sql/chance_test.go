@@ -37,18 +37,10 @@ func TestUserTypesAreNamedOrRefused(t *testing.T) {
 			t.Errorf("%s in a view is %s, %v", value, got, err)
 		}
 	}
-	for _, value := range []string{"pg_typeof(m)", "pg_typeof(m)::text"} {
-		events := fixture.SubscribeEvents(t, s.HTTP, "snapshot=true&query="+url.QueryEscape("SELECT "+value+" AS x, count(*) FROM t GROUP BY 1"))
-		for {
-			line, err := events.ReadString('\n')
-			fixture.MustSucceed(t, err)
-			if strings.Contains(line, `"x":`) {
-				if !strings.Contains(line, `"x":"mood"`) {
-					t.Errorf("a subscriber of %s gets %s", value, line)
-				}
-				break
-			}
-		}
+	fixture.AwaitLine(t, fixture.SubscribeEvents(t, s.HTTP, "snapshot=true&query="+url.QueryEscape("SELECT pg_typeof(m)::text AS x FROM t")), `"x":"mood"`)
+	_, answer := fixture.Ask(s.HTTP, "GET", "/v1/subscribe?query="+url.QueryEscape("SELECT pg_typeof(m) FROM t"), "")
+	if !strings.Contains(answer, "0A000") {
+		t.Errorf("a subscriber of a regtype gets %s", answer)
 	}
 }
 
