@@ -2,6 +2,13 @@ package log
 
 import "context"
 
+// BulkProducer is the bit that is set in the producer id of a Bulk, and in no id that a client gets. Its records are shown to no consumer
+// before their commit, whatever the isolation level, because SQL has no dirty reads.
+const BulkProducer = 1 << 62
+
+// IsBulkProducer reports whether the transactions of a producer id are Bulks.
+func IsBulkProducer(id int64) bool { return id >= BulkProducer }
+
 // Bulk is an append that is too large for memory. Its records are written piece by piece as a Kafka transaction, interleaved with other
 // appends. They take effect with Commit, whose entry names them in Entry.Commits. Only one goroutine may call the methods.
 type Bulk interface {

@@ -191,7 +191,12 @@ type Bounds struct {
 	// Stable is the first offset of a transaction that has not ended, no lower than Start, End when there is none (Kafka's last
 	// stable offset).
 	Stable int64
+	// Withheld is the number of offsets from the first record of an open Bulk to End.
+	Withheld int64
 }
+
+// Visible is the offset up to which a consumer of uncommitted records may read. It is never below Stable.
+func (b Bounds) Visible() int64 { return b.End - b.Withheld }
 
 // ReadLimit bounds one Read.
 type ReadLimit struct {
@@ -243,8 +248,9 @@ type Log interface {
 	Bounds(p Partition) (Bounds, error)
 
 	// Aborted lists the aborted transactions with records in the offsets [from, upTo), ordered by their markers. Readers of committed records skip
-	// those. upTo equals to unless there are many; it is then between from and to, and the caller continues from upTo. Call it after Bounds, with
-	// to no higher than Stable, and before reading the records: compaction removes aborted records, and their transactions are then forgotten.
+	// those. upTo equals to unless there are many; it is then between from and to, and the caller continues from upTo. The list lacks the open
+	// transactions, so call it after Bounds, with to no higher than Stable, or than Visible if only Bulks matter. Call it before reading the
+	// records: compaction removes aborted records, and their transactions are then forgotten.
 	// Errors: Corrupt, Unavailable.
 	Aborted(p Partition, from, to int64) (txns []AbortedTxn, upTo int64, err error)
 

@@ -95,3 +95,39 @@ func TestBulk(t *testing.T) {
 		}
 	}
 }
+
+// A bulk is known by its producer id, also if an earlier release has stored another one for its transactional id. No client gets such an id,
+// not even from a restored log.
+func TestOnlyBulksAreWithheld(t *testing.T) {
+	ctx := context.Background()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	b, _ := start(t, small(vfs.NewMem(), "data"))
+	p := log.Partition{Topic: logtest.CreateTopic(t, b, "t", 1, nil).ID}
+	_, err := b.transact(ctx, func(_ *state, now int64) ([]log.PartitionBatch, []event, error) {
+		return nil, []event{txnChanged{txnHeader{id: bulkPrefix + "0", producer: log.TxnProducer{ID: 7}, status: log.TxnEmpty, updated: now}}}, nil
+	})
+	must(err)
+	k, err := b.BeginBulk(ctx)
+	must(err)
+	must(k.Write(ctx, []log.PartitionBatch{{Partition: p, Batch: logtest.Batch(t, 1, "a")}}))
+	must(k.Flush(ctx))
+	if bounds, err := b.Bounds(p); err != nil || bounds.End != 1 || bounds.Visible() != 0 {
+		t.Fatalf("%+v, %v", bounds, err)
+	}
+
+	opts := small(vfs.NewMem(), "copy")
+	_, err = Restore(ctx, opts, sequenceOf(logtest.Entries(t, b, log.Position{})))
+	must(err)
+	restored, _ := start(t, opts)
+	if id, err := restored.NextProducerID(ctx); err != nil || log.IsBulkProducer(id) {
+		t.Errorf("a client gets the producer id %d: %v", id, err)
+	}
+	if bounds, err := restored.Bounds(p); err != nil || bounds.Visible() != 1 {
+		t.Errorf("the restored log waits for an aborted bulk: %+v, %v", bounds, err)
+	}
+}

@@ -188,7 +188,7 @@ func (r *restorer) checkBatch(it *item, i int) error {
 		return errs.New(errs.Invalid, "batches of offsets %d to %d are declared to be at %d", first.BaseOffset, end, pb.BaseOffset)
 	}
 	pb.Records = taken
-	if id := it.parts[i].producer.id; id >= r.producerIDs {
+	if id := it.parts[i].producer.id &^ log.BulkProducer; id >= r.producerIDs {
 		r.producerIDs = id + 1
 	}
 	return nil

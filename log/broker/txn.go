@@ -48,6 +48,7 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 		return log.NoProducer, errs.New(errs.Invalid, "a transactional id must have 1 to %d bytes", maxTxnID)
 	}
 	fresh := int64(-1) // a new producer id, which is allocated only after an attempt has asked for one
+	isBulk := strings.HasPrefix(id, bulkPrefix)
 	for {
 		_, err = b.transact(ctx, func(s *state, now int64) ([]log.PartitionBatch, []event, error) {
 			next = log.NoProducer
@@ -69,8 +70,8 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 			}
 			var markers []log.PartitionBatch
 			// A known transactional id keeps its producer id, with the next epoch. A new one, or one whose epochs are used up, needs a new producer
-			// id.
-			if t != nil && t.producer.Epoch < lastEpoch {
+			// id. So does a bulk whose stored producer id lacks log.BulkProducer.
+			if t != nil && t.producer.Epoch < lastEpoch && (!isBulk || log.IsBulkProducer(t.producer.ID)) {
 				h.producer = log.TxnProducer{ID: t.producer.ID, Epoch: t.producer.Epoch + 1}
 			} else if fresh < 0 {
 				return nil, nil, errNeedsID
@@ -99,6 +100,9 @@ func (b *Broker) initTxn(ctx context.Context, id string, timeout time.Duration, 
 		}
 		if fresh, err = b.NextProducerID(ctx); err != nil {
 			return log.NoProducer, err
+		}
+		if isBulk {
+			fresh |= log.BulkProducer
 		}
 	}
 }

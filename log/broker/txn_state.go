@@ -258,6 +258,16 @@ func (p *partitionState) stable() int64 {
 	return stable
 }
 
+// withheld returns log.Bounds.Withheld.
+func (p *partitionState) withheld() (offsets int64) {
+	for producer, first := range p.open {
+		if log.IsBulkProducer(producer) {
+			offsets = max(offsets, p.next-max(first, p.start))
+		}
+	}
+	return offsets
+}
+
 // abandonTxns aborts all open transactions, without writing abort markers. A restore recovers the records of such transactions but not their
 // coordinator's state, so no producer could end them.
 func (s *state) abandonTxns() {

@@ -138,7 +138,8 @@ func (f *fetchCall) finish() answer {
 	return f.encode(f.request.Version)
 }
 
-// The isolation levels. readCommitted sees no record of an open or aborted transaction, and readUncommitted sees all records.
+// The isolation levels. readCommitted sees no record of an open or aborted transaction, and readUncommitted sees all records but
+// those of an open or aborted SQL commit (log.Bulk).
 const (
 	readUncommitted = 0
 	readCommitted   = 1
@@ -246,7 +247,7 @@ func (f *fetchCall) end(b log.Bounds) int64 {
 	if f.request.IsolationLevel == readCommitted {
 		return b.Stable
 	}
-	return b.End
+	return b.Visible()
 }
 
 // readOne reads about room bytes of one partition into p, and sets p's bounds and error code.
@@ -259,21 +260,17 @@ func (f *fetchCall) readOne(ctx context.Context, p *partitionResult, want *kmsg.
 	if p.code != 0 || p.diverging != nil {
 		return
 	}
-	var err error
 	p.previousEnd = f.end(p.bounds)
 	room = min(room, max(1, int(want.PartitionMaxBytes)))
-	if f.request.IsolationLevel == readCommitted {
-		err = f.readCommittedRecords(ctx, p, want.FetchOffset, room)
-	} else if room > 0 {
-		if p.file = f.section(p.partition, want.FetchOffset, room, math.MaxInt64); p.file == nil {
-			p.records, err = f.readRecords(ctx, p.partition, want.FetchOffset, room)
-		}
-	}
+	err := f.readIsolated(ctx, p, want.FetchOffset, room)
 	if p.size() > 0 && min(f.request.MaxBytes, want.PartitionMaxBytes) < 0 {
 		p.records, p.file, err = nil, nil, kerr.UnknownServerError // Kafka answers a negative limit like this if there are records
 	}
 	// The bounds are read after the records, so the high watermark is never below a returned record.
 	bounds, boundsErr := f.server.log.Bounds(p.partition)
+	if f.request.IsolationLevel == readUncommitted {
+		bounds.End, bounds.Withheld = bounds.Visible(), 0 // Such a client takes the high watermark for the end of what it can read.
+	}
 	p.bounds = bounds
 	if err == nil {
 		err = boundsErr

@@ -42,7 +42,7 @@ func (g *groupSettings) end(b log.Bounds) int64 {
 	if g.committed {
 		return b.Stable
 	}
-	return b.End
+	return b.Visible()
 }
 
 // Settings of groups by their Kafka names.

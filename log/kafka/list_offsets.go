@@ -79,7 +79,7 @@ func (s *Server) offsetAt(p log.Partition, time int64, version int16, isolation 
 	if err != nil {
 		return -1, -1, err
 	}
-	end := bounds.End
+	end := bounds.Visible()
 	if isolation == readCommitted {
 		end = bounds.Stable
 	}

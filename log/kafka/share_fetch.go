@@ -217,19 +217,14 @@ func (f *shareFetchCall) readOne(ctx context.Context, p *shareResult) error {
 }
 
 // find reads record batches of a partition in [from, end). found describes each batch, and marks those that no member may get: transaction
-// markers and, for read_committed, aborted records.
+// markers, aborted SQL commits and, for read_committed, all aborted records.
 func (f *shareFetchCall) find(ctx context.Context, p log.Partition, from, end int64, size int) (records []byte, found []share.Batch, err error) {
-	var aborted *record.AbortedCursor
-	if f.settings.committed {
-		aborted = record.NewAbortedCursor(f.server.log, p, end)
-	}
-	upTo := end // The aborted transactions are known below this offset.
+	aborted := record.NewAbortedCursor(f.server.log, p, end)
 	for {
-		if aborted != nil {
-			// The aborted transactions are read before the records, because the log removes them together with their records.
-			if upTo, err = aborted.From(from); err != nil {
-				return nil, nil, err
-			}
+		// The aborted transactions are read before the records, because the log removes them together with their records.
+		upTo, err := aborted.From(from)
+		if err != nil {
+			return nil, nil, err
 		}
 		undo := f.savepoint()
 		all, err := f.readRecords(ctx, p, from, size)
@@ -254,7 +249,7 @@ func (f *shareFetchCall) find(ctx context.Context, p log.Partition, from, end in
 			return nil, nil, err
 		}
 		one := share.Batch{First: b.BaseOffset, Last: b.LastOffset(), Skip: b.Control()}
-		if aborted != nil && !one.Skip {
+		if !one.Skip && (f.settings.committed || log.IsBulkProducer(b.ProducerID)) {
 			if one.Skip, err = aborted.HasBatch(&b); err != nil {
 				return nil, nil, err
 			}

@@ -25,6 +25,11 @@ func Edit(b Batch, it *Iterator, edit func(*Record) (keep bool)) ([]byte, error)
 	return rewrite(b, it, 0, true, edit)
 }
 
+// Emptied returns b without its records, as compaction leaves it. A consumer that reads it moves past its offsets.
+func (b *Batch) Emptied() ([]byte, error) {
+	return b.rebuild(nil, 0, b.BaseTimestamp, b.MaxTimestamp, false)
+}
+
 // rewrite implements Filter and Edit. edits says that keep may change records, so the batch is rebuilt even if all of them are kept.
 func rewrite(b Batch, it *Iterator, horizon int64, edits bool, keep func(*Record) bool) ([]byte, error) {
 	if err := it.Reset(b); err != nil {
