@@ -197,7 +197,7 @@ var optionalSteps = []step{
 		if seed, steps := g.IntN(1000), 4+g.IntN(12); seed%3 > 0 {
 			g.add("traffic seed=%d steps=%d", seed, steps)
 		} else {
-			g.add("steady %s", []string{"quota commits", "commits outage", "outage quota"}[steps%3])
+			g.add("steady %s", []string{"quota commits", "commits outage", "quota full free=0", "full cut free=2000000", "cut failover", "outage full free=200000"}[steps%6])
 		}
 	}},
 	{3, func(g *generator) { g.add("cut %s %s", g.member(), g.maybe("deaf")) }},

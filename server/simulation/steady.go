@@ -16,22 +16,32 @@ import (
 // makes it. None of its events may be late.
 type steady struct {
 	*run
-	stream   string
-	producer *producer
-	second   int
+	operation Operation
+	stream    string
+	producer  *producer
+	second    int
+	// faultEnded is closed at the end of the last fault. It is nil before the first.
+	faultEnded chan struct{}
 }
 
-const steadyPartitions = 3
+const (
+	steadyPartitions = 3
+	// retryPause is the default of a Kafka producer's retry.backoff.ms.
+	retryPause = 100 * time.Millisecond
+)
 
 // obstacles hold the producer up for longer than the stream's timeout and watermark together. Each sends some rounds meanwhile.
-var obstacles = map[string]func(*steady) error{"quota": (*steady).underQuota, "commits": (*steady).withSlowCommits, "outage": (*steady).throughOutage}
+var obstacles = map[string]func(*steady) error{
+	"quota": (*steady).underQuota, "commits": (*steady).withSlowCommits, "full": (*steady).withFullDisks,
+	"outage": (*steady).throughOutage, "failover": (*steady).throughFailover, "cut": (*steady).throughCut,
+}
 
-// sendSteadily lets the producer meet the obstacles that the operation names.
+// sendSteadily lets the producer meet the obstacles that the operation names. "free" is the space that a full disk has left.
 func (r *run) sendSteadily(o Operation) error {
 	if err := r.heal(); err != nil {
 		return err
 	}
-	s := &steady{run: r, stream: "steady" + r.source.next()}
+	s := &steady{run: r, operation: o, stream: "steady" + r.source.next()}
 	err := s.exec(fmt.Sprintf("CREATE TABLE %s (ts timestamptz) WITH (append_only, partitions = %d, event_time = 'ts', watermark = '1 second', idle_timeout = '2 seconds'); "+
 		"CREATE MATERIALIZED VIEW %[1]s_counts WITH (%[3]s) AS SELECT window_start, count(*) AS n FROM tumble(%[1]s, ts, '1 second') GROUP BY 1", s.stream, steadyPartitions, final))
 	if err == nil {
@@ -46,8 +56,11 @@ func (r *run) sendSteadily(o Operation) error {
 			err = meet(s)
 		}
 		if err = errors.Join(err, s.sendRounds(2)); err != nil {
-			return r.judge("a steady producer", err)
+			return violation("requests succeed", "a steady producer: %v", err)
 		}
+	}
+	if err := r.heal(); err != nil {
+		return err
 	}
 	time.Sleep(10 * time.Second) // This is silence, which closes the last windows.
 	rows, err := s.client.rows(s.leader(), "SELECT sum(n) AS n FROM "+s.stream+"_counts")
@@ -60,9 +73,19 @@ func (r *run) sendSteadily(o Operation) error {
 	return s.exec("DROP TABLE " + s.stream + " CASCADE")
 }
 
-func (s *steady) connect() (err error) {
-	s.producer, err = s.client.openProducer(s.leader())
-	return err
+// connect replaces the producer's connection by one to the leader. The producer keeps its id, so a repeated batch is stored once.
+func (s *steady) connect() error {
+	next, err := s.client.openProducer(s.leader())
+	switch {
+	case err != nil:
+		return err
+	case s.producer == nil:
+		s.producer = next
+		return next.register(nil)
+	}
+	s.producer.close()
+	s.producer.conn = next.conn
+	return nil
 }
 
 func (s *steady) sendRounds(count int) error {
@@ -70,15 +93,39 @@ func (s *steady) sendRounds(count int) error {
 		s.second++
 		value := fmt.Appendf(nil, `{"ts": %q}`, firstEvent.Add(time.Duration(s.second)*time.Second).Format(time.RFC3339))
 		for partition := range steadyPartitions {
-			if err := s.producer.conn.SetDeadline(time.Now().Add(patience)); err != nil {
-				return err
-			}
-			if err := s.producer.send([]message{{topic: s.stream, partition: partition, value: value}}); err != nil {
+			if err := s.send(message{topic: s.stream, partition: partition, value: value}); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// send repeats a record until it is acknowledged, as a Kafka client does. It starts the servers again once their fault has ended.
+func (s *steady) send(m message) error {
+	to := partition{m.topic, m.partition}
+	sequence := s.producer.sequences[to]
+	for began := time.Now(); ; {
+		s.producer.sequences[to] = sequence
+		err := s.producer.conn.SetDeadline(time.Now().Add(patience))
+		if err == nil {
+			err = s.producer.send([]message{m})
+		}
+		if err == nil || s.faultEnded == nil || time.Since(began) > time.Minute+patience {
+			return err
+		}
+		s.trace.printf("the steady producer repeats second %d of partition %d: %v", s.second, m.partition, err)
+		time.Sleep(retryPause)
+		if isClosed(s.faultEnded) {
+			for _, member := range s.servers {
+				member.staysDown = false
+			}
+			if err := s.revive(); err != nil {
+				return err
+			}
+		}
+		_ = s.connect() // The next attempt fails too.
+	}
 }
 
 func (s *steady) underQuota() error {
@@ -100,31 +147,70 @@ func (s *steady) underQuota() error {
 	return set(kmsg.AlterClientQuotasRequestEntryOp{Key: "producer_byte_rate", Remove: true})
 }
 
-// withSlowCommits slows a single node's journal. The leader of a cluster would lose its role.
-func (s *steady) withSlowCommits() error {
-	if len(s.servers) > 1 {
-		return nil
+// during sends rounds while a fault lasts, and at least two. end is called after a time, also while the producer waits for an answer.
+func (s *steady) during(lasts time.Duration, end func()) error {
+	s.disturbed = true
+	ended := make(chan struct{})
+	time.AfterFunc(lasts, func() {
+		end()
+		close(ended)
+	})
+	s.faultEnded = ended
+	for {
+		if err := s.sendRounds(2); err != nil || isClosed(ended) {
+			<-ended
+			return err
+		}
+		time.Sleep(retryPause)
 	}
-	s.leader().SetLatency(func(path string) time.Duration {
+}
+
+// withSlowCommits slows the journals. The leader of a cluster may lose its role by that.
+func (s *steady) withSlowCommits() error {
+	setLatency := func(latency func(path string) time.Duration) {
+		for _, member := range s.servers {
+			member.SetLatency(latency)
+		}
+	}
+	setLatency(func(path string) time.Duration {
 		if strings.Contains(path, "/journal/") {
 			return 4 * time.Second
 		}
 		return 0
 	})
-	defer s.leader().SetLatency(nil)
-	return s.sendRounds(2)
+	return s.during(20*time.Second, func() { setLatency(nil) })
 }
 
-// throughOutage keeps a single node down for a minute. The client of a cluster is itself silent while the simulation heals it.
-func (s *steady) throughOutage() error {
-	if len(s.servers) > 1 {
-		return nil
+// withFullDisks leaves the servers too little space for records.
+func (s *steady) withFullDisks() error {
+	setFree := func(bytes int64) {
+		for _, member := range s.servers {
+			member.SetFree(bytes)
+		}
 	}
-	s.producer.close()
+	s.wasFull = true
+	setFree(int64(s.operation.number("free")))
+	return s.during(15*time.Second, func() { setFree(machine.Capacity) })
+}
+
+// throughOutage keeps all servers down for a minute.
+func (s *steady) throughOutage() error {
+	for _, member := range s.servers {
+		member.current.Crash(machine.Crash{PowerCut: true})
+	}
+	return s.during(time.Minute, func() {})
+}
+
+// throughFailover keeps the leader down for a while.
+func (s *steady) throughFailover() error {
 	s.leader().current.Crash(machine.Crash{PowerCut: true})
-	time.Sleep(time.Minute)
-	if err := s.revive(); err != nil {
+	return s.during(10*time.Second, func() {})
+}
+
+// throughCut separates the leader from the other members. It does not answer the producer until it has noticed that.
+func (s *steady) throughCut() error {
+	if err := s.cut(Operation{}); err != nil {
 		return err
 	}
-	return s.connect()
+	return s.during(10*time.Second, s.network.Heal)
 }
