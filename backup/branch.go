@@ -29,7 +29,7 @@ func Branch(ctx context.Context, o RestoreOptions, l log.Log, snapshot func(cont
 	m := &Manifest{Snapshot: &image.Snapshot, format: manifestFormat}
 	p := &plan{manifest: m, base: m, image: image, at: image.At.Position, moment: log.Stamp{After: image.At.Sequence, Time: image.Time}}
 	p.history = l.History().Until(p.moment)
-	r = &Result{Position: image.At, Time: image.Time, Snapshot: "branch"}
+	r = &Result{Position: image.At, Time: image.Time, Snapshot: "branch", Protection: p.protection()}
 	return r, folder.end(o.carryOut(ctx, p, r, folder))
 }
 

@@ -11,23 +11,32 @@ import (
 	"github.com/miracledb/miracledb/log"
 )
 
-// addErasures gives a restore the erasures after its target: those of its own timeline, and of the main timeline if that descends from it.
-// An erasure that was rehearsed on another copy does not count. It returns the least Time of the erasures after the target.
-func (q *planner) addErasures(p *plan) (firstLater int64) {
-	firstLater = log.FirstUncommittedErasure(p.history.Properties, p.time)
+// successors returns the backups that may know what happened after a plan's target: those of its own timeline, and of the main timeline if
+// that descends from it. What was rehearsed on another copy does not count.
+func (q *planner) successors(p *plan) []*Manifest {
 	newestFirst := slices.SortedFunc(slices.Values(q.all), func(a, b *Manifest) int { return b.Created.Compare(a.Created) })
 	if len(newestFirst) == 0 {
-		return firstLater
+		return nil
 	}
 	main, _ := preferred(newestFirst)
-	for _, m := range newestFirst {
-		if m.timeline() != p.manifest.timeline() && (m.rehearses(p.manifest) || m.timeline() != main.timeline() || !m.descends(p.manifest)) {
-			continue
-		}
-		known := m.Properties
-		if m.chain != nil {
-			known = m.chain.History.Properties
-		}
+	return slices.DeleteFunc(newestFirst, func(m *Manifest) bool {
+		return m.timeline() != p.manifest.timeline() && (m.rehearses(p.manifest) || m.timeline() != main.timeline() || !m.descends(p.manifest))
+	})
+}
+
+// knownProperties returns the properties at the end of a backup or an archive.
+func (m *Manifest) knownProperties() map[string][]byte {
+	if m.chain != nil {
+		return m.chain.History.Properties
+	}
+	return m.Properties
+}
+
+// addErasures gives a restore the erasures after its target. It returns their least Time.
+func (q *planner) addErasures(p *plan) (firstLater int64) {
+	firstLater = log.FirstUncommittedErasure(p.history.Properties, p.time)
+	for _, m := range q.successors(p) {
+		known := m.knownProperties()
 		maps.Copy(p.history.Properties, log.ListErasures(p.history.Properties, log.Erasures(known)))
 		firstLater = min(firstLater, log.FirstUncommittedErasure(known, p.time))
 	}
@@ -57,8 +66,8 @@ func (q *planner) leaveOutErasures(p *plan, firstLater int64) error {
 			times = append(times, time.Unix(0, e.Time).UTC().Format(time.RFC3339Nano))
 		}
 	}
-	if times = slices.Compact(times); len(times) > mostListedErasures {
-		times = append(times[:mostListedErasures], "later")
+	if times = slices.Compact(times); len(times) > mostListed {
+		times = append(times[:mostListed], "later")
 	}
 	if len(times) > 0 {
 		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them, "+
@@ -68,5 +77,5 @@ func (q *planner) leaveOutErasures(p *plan, firstLater int64) error {
 	return nil
 }
 
-// mostListedErasures bounds the times in a warning.
-const mostListedErasures = 10
+// mostListed bounds the times or names in a warning.
+const mostListed = 10

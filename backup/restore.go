@@ -38,6 +38,8 @@ type RestoreOptions struct {
 	WithoutHistory bool
 	// WithoutErasures are the times, to the microsecond, of erasures after the target that the copy does not repeat.
 	WithoutErasures []time.Time
+	// WithOldLogins restores the tokens, passwords and logins of the target, even if they have ended since.
+	WithOldLogins bool
 	// A copy reaches out to no other system, unless TakeOver says that it replaces the original. Rehearsal says that it does not, so that
 	// no restore prefers its backups. Both are for Finish.
 	TakeOver, Rehearsal bool
@@ -76,6 +78,8 @@ type Result struct {
 	Blocks int   `json:"blocks"`
 	Bytes  int64 `json:"bytes"`
 	DryRun bool  `json:"dry_run,omitempty"`
+	// Protection are the options that protect the original, such as --secure. Finish must keep the copy from starting without them.
+	Protection []string `json:"protection,omitempty"`
 	// Topics and Clamped are known after a restore.
 	Topics  []Topic `json:"topics,omitempty"`
 	Clamped []Clamp `json:"clamped,omitempty"`
@@ -124,6 +128,7 @@ func (o *RestoreOptions) describe(p *plan) *Result {
 	}
 	r := &Result{Backup: p.manifest.ID, ClusterID: p.manifest.ClusterID, Shard: p.manifest.Shard, Position: Position{p.at}, Time: p.time, Appends: p.appends(),
 		Incomplete: p.incomplete, Warnings: p.warnings, Detoured: p.detoured != nil, Omitted: omitted, DryRun: o.DryRun}
+	r.Protection = p.protection()
 	if p.base != nil {
 		r.Snapshot = p.base.ID
 	}

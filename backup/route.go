@@ -50,7 +50,7 @@ func (q *planner) route(ctx context.Context, p *plan, force bool) error {
 	if x.History.Unrecorded.Later(until) {
 		p.warnings = append(p.warnings, "roles, passwords and ACLs are newer than the target: the release that wrote the log kept no history of them")
 	}
-	return nil
+	return q.keepProtection(p)
 }
 
 // snapshots returns the backups with a snapshot that may lie in the history of m, the newest snapshot first.

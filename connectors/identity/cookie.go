@@ -96,7 +96,9 @@ func (all *Sessions) find(ctx context.Context, cookie string, users *access.Snap
 	return s, r
 }
 
-func (s session) property() string { return "logout/" + strconv.FormatUint(uint64(s.role), 10) }
+func (s session) property() string {
+	return access.LogoutPrefix + strconv.FormatUint(uint64(s.role), 10)
+}
 
 // logouts is the value of a role's property.
 type logouts struct {
@@ -162,7 +164,7 @@ func RecordLogout(ctx context.Context, store log.PropertyStore, logout []byte) e
 	}
 	expired := maps.Clone(store.Properties().Values)
 	maps.DeleteFunc(expired, func(name string, value []byte) bool {
-		return !strings.HasPrefix(name, "logout/") || !readLogouts(value).expire()
+		return !strings.HasPrefix(name, access.LogoutPrefix) || !readLogouts(value).expire()
 	})
 	return store.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		set := map[string][]byte{}

@@ -17,6 +17,7 @@ func (e setting) parseAccess(c *node.Config) (err error) {
 		if c.Secure, err = strconv.ParseBool(e.Value); err != nil {
 			return usage{fmt.Errorf("--secure must be true or false, not %q", e.Value)}
 		}
+		c.Insecure = !c.Secure && e.Source != "default"
 	case "pprof":
 		if c.Secure && e.Value != "" {
 			return usage{fmt.Errorf("--secure cannot be used with --pprof, which has neither TLS nor credentials")}

@@ -130,6 +130,24 @@ func TestClusterSettings(t *testing.T) {
 	}
 }
 
+// Only an operator who says so may serve a restored copy with less protection than its original.
+func TestInsecureIsExplicit(t *testing.T) {
+	for args, want := range map[string]bool{"": false, "--secure": false, "--secure=false": true} {
+		cmd := newServe()
+		var c node.Config
+		if err := cmd.ParseFlags(strings.Fields(args)); err != nil {
+			t.Fatal(err)
+		}
+		s, err := loadSettings(cmd)
+		if err == nil {
+			err = s.apply(&c)
+		}
+		if err != nil || c.Insecure != want {
+			t.Errorf("%q: %v, %v", args, c.Insecure, err)
+		}
+	}
+}
+
 func TestTopicsRecordsAndLog(t *testing.T) {
 	data, stop := server(t)
 	must(t, "topic", "create", "people", "--partitions", "2", "--config", "retention.ms=1000000")

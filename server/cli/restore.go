@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -87,6 +88,7 @@ snapshot at or before the target, and replays the rest. A target for which the r
 	cmd.Flags().BoolVar(&o.WithoutHistory, "without-history", false,
 		"restore faster by omitting the earlier records of tables' topics and the history for miracledb.as_of; the rows are the same")
 	cmd.Flags().StringArrayVar(&erasures, "without-erasure", nil, "do not repeat the mistaken erasure of this time, which erasure_status() shows; may be repeated")
+	cmd.Flags().BoolVar(&o.WithOldLogins, "with-old-logins", false, "restore the tokens, passwords and logins of the target, even if they were revoked or changed since")
 	cmd.Flags().BoolVar(&o.AllowIncomplete, "allow-incomplete", false, "restore what is left of a target whose records the repository lacks")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show what would be restored, and restore nothing")
 	addRepoFlag(cmd)
@@ -135,6 +137,9 @@ func tellRestored(cmd *cobra.Command, o *backup.RestoreOptions, r *backup.Result
 			"to take writes, replace --follow and --join with --brokers BROKERS --brokers-name NEW --brokers-resume\n", r.Shard, r.Time.Format(time.RFC3339Nano), data)
 	} else if !r.DryRun {
 		fmt.Fprintf(w, "start it with: miracledb serve --data %s\n%s\n", data, optionsNotCopied)
+	}
+	if len(r.Protection) > 0 {
+		fmt.Fprintf(w, "its first start needs the original's %s, or --secure=false\n", strings.Join(r.Protection, ", "))
 	}
 	if !o.TakeOver && !r.DryRun {
 		fmt.Fprintf(w, "the copy is paused: it runs no subscriptions, publications, webhooks or archive\n"+

@@ -56,6 +56,8 @@ type Config struct {
 	Trust []netip.Prefix
 	// Secure requires TLS and credentials on every listener, and trusts no address.
 	Secure bool
+	// Insecure says that the operator has turned Secure off explicitly. A restored copy may then be less protected than its original.
+	Insecure bool
 	// TrustedProxies are the senders whose forwarding headers are trusted. The default is this machine.
 	TrustedProxies []netip.Prefix
 	// HTTPHosts are the host names under which HTTP clients on this machine may address the server, besides localhost and the machine's own

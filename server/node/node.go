@@ -141,6 +141,9 @@ func open(ctx context.Context, c Config, l *slog.Logger) (_ *Node, err error) {
 	if err := n.openTLS(); err != nil {
 		return nil, err
 	}
+	if err := n.checkProtection(); err != nil {
+		return nil, err
+	}
 	if err := n.listen(); err != nil {
 		return nil, err
 	}

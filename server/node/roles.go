@@ -294,7 +294,7 @@ func (n *Node) startTerm(ctx context.Context, t *term) error {
 	if t.Leads {
 		defer n.beginWait(ctx)()
 		steps = []func(context.Context) error{t.Database.Start, n.awaitFirstViews, t.Sequencer.Recover, n.bootstrapUser, n.leadViews, n.repeatErasures,
-			n.purger.AwaitRestored, n.prepareFeeds, n.reportLeftOutErasures}
+			n.purger.AwaitRestored, n.prepareFeeds, n.reportLeftOutErasures, n.recordProtection}
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {

@@ -23,7 +23,7 @@ import (
 // size of its machine. Every other exported field is compared, apart from functions and interfaces, so a new flag is compared until it is
 // listed here.
 var localFields = strings.Fields(`Data Kafka KafkaTLS PG PGLeader HTTP HTTPHosts Advertise AdvertisePort TLS.Cert TLS.Key TLS.Clock
-	BootstrapUser BootstrapPassword ClusterAddress ClusterTLS ClusterKeep Shard Join Follow Version Brokers Cluster
+	Insecure BootstrapUser BootstrapPassword ClusterAddress ClusterTLS ClusterKeep Shard Join Follow Version Brokers Cluster
 	Log Memory EngineMemory EngineCommand WarmEngine MaxTransaction Spill Pace MaxAge LogMinDuration`)
 
 // flagOfField names the flags whose names do not follow from their fields'.

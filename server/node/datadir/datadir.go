@@ -64,6 +64,8 @@ type Meta struct {
 	// WithoutErasures are the times of the erasures that a restore did not repeat, so that their rows are back. The next start logs and
 	// clears them.
 	WithoutErasures []time.Time `json:"without_erasures,omitempty"`
+	// Protection are the options that protect the original of a restored directory, until a server has started on it.
+	Protection []string `json:"protection,omitempty"`
 	// FormerClusters are the ids of the Raft clusters that the directory has left by a reset.
 	FormerClusters []string `json:"former_clusters,omitempty"`
 	// Rebuilding is set while stores that were empty or restored catch up with a Kafka cluster. Lacks has what they have missed, by topic id.

@@ -40,6 +40,7 @@ func ForServer(ctx context.Context, o backup.RestoreOptions) backup.RestoreOptio
 	}
 	o.Finish = func(folder string, r *backup.Result) error {
 		d, m := At(vfs.OrDefault(o.FS), folder), Meta{Format: FormatVersion, ClusterID: r.ClusterID, Shard: r.Shard, WithoutErasures: o.WithoutErasures}
+		m.Protection = r.Protection
 		if !r.Shard.IsZero() {
 			m.Format = ShardedFormat
 		}

@@ -82,11 +82,14 @@ func (c *Sharded) AddOn(t testing.TB, shard, data string) *Member {
 // StartRestored serves the restored backups of shards 1 to n together, and waits until each sees the others.
 func StartRestored(t testing.TB, dirs ...string) (nodes []*Member) {
 	t.Helper()
-	subnet, messages := seeded.Subnet(), t.TempDir()
+	subnet, messages, authority := seeded.Subnet(), t.TempDir(), testenv.NewAuthority(t) // The originals may have used TLS.
 	var addresses []string
 	for i, dir := range dirs {
 		s := memberSpec{Data: dir, Messages: filepath.Join(messages, fmt.Sprint(i)), Follow: true, Shard: log.ShardOf(int32(i), int32(len(dirs)))}
-		nodes = append(nodes, newMember(t, s, fmt.Sprint(subnet, i+1)))
+		host := fmt.Sprint(subnet, i+1)
+		s.Cert, s.Key = authority.Issue(pkix.Name{CommonName: host}, net.ParseIP(host))
+		s.Authority = authority.File
+		nodes = append(nodes, newMember(t, s, host))
 		addresses = append(addresses, nodes[i].Cluster)
 	}
 	for _, m := range nodes {
