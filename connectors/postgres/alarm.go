@@ -67,13 +67,16 @@ func (to target) ambiguous() {
 // recopy has a table copied again, because rows have values on the source that the stream will not deliver.
 func (w *worker) recopy(t *table) {
 	w.abandonPass(t)
-	if t.Key == nil && (t.Partial || !t.removesUnconfirmed()) { // a copy would add or delete rows that the subscription is meant to leave alone
+	if !t.canRecopy() {
 		w.raise(t, false, "the source has rewritten its rows, and without a key they cannot be matched with the rows here")
 		return
 	}
 	t.Ready, t.Stale, t.Repairs, t.After, t.Copied = false, true, false, nil, 0
 	w.touch(t)
 }
+
+// canRecopy is false if a copy would add or delete rows that the subscription is meant to leave alone.
+func (t *table) canRecopy() bool { return t.Key != nil || !t.Partial && t.removesUnconfirmed() }
 
 // removesUnconfirmed reports whether a copy deletes the rows that the source does not have.
 func (t *table) removesUnconfirmed() bool {

@@ -232,3 +232,44 @@ func TestGrantsKeywordsAndSlotOptions(t *testing.T) {
 		p.await(p.here, "TABLE people", "1|Oslo\n2|Lima")
 	})
 }
+
+// The source sends nothing of a table while it is UNLOGGED, and leaves no trace of that time in its catalog.
+func TestAnUnloggedMomentLosesNothing(t *testing.T) {
+	onEachVersion(t, func(p *pair) {
+		p.source(`CREATE TABLE brief (id int PRIMARY KEY, n int); INSERT INTO brief VALUES (1, 1); CREATE TABLE keyless AS TABLE brief`)
+		for _, table := range []string{"loaded", "paused", "shrunk", "vacuumed"} {
+			p.source("CREATE TABLE " + table + " (LIKE brief INCLUDING ALL); INSERT INTO " + table + " VALUES (1, 1)")
+		}
+		p.source("CREATE PUBLICATION p FOR ALL TABLES")
+		p.local(p.create())
+		p.ready()
+		unlogged := func(table, changes string) string {
+			return strings.ReplaceAll("ALTER TABLE % SET UNLOGGED; "+changes+"; ALTER TABLE % SET LOGGED", "%", table)
+		}
+		const changes = "UPDATE % SET n = 2; INSERT INTO % VALUES (2, 2)"
+		p.source(unlogged("brief", changes), "INSERT INTO brief VALUES (3, 3)", unlogged("keyless", changes), "TRUNCATE loaded; "+unlogged("loaded", changes),
+			unlogged("shrunk", "DELETE FROM %"), "VACUUM FULL vacuumed")
+		p.sound("brief", "keyless", "loaded")
+		p.alarmed("shrunk", "lacks 1 of its rows")
+		p.local("ALTER SUBSCRIPTION s DISABLE")
+		p.source(unlogged("paused", changes))
+		p.local("ALTER SUBSCRIPTION s ENABLE")
+		p.sound("paused", "vacuumed")
+	})
+}
+
+func TestNotNullReturnsIfTheSourceHasIt(t *testing.T) {
+	onEachVersion(t, func(p *pair) {
+		p.source("CREATE TABLE t (id int PRIMARY KEY, n int NOT NULL); CREATE TABLE u (LIKE t INCLUDING ALL); CREATE PUBLICATION p FOR ALL TABLES")
+		p.local(p.create())
+		p.ready()
+		p.source("ALTER TABLE t ALTER n DROP NOT NULL; INSERT INTO t VALUES (1); UPDATE t SET n = 1; ALTER TABLE t ALTER n SET NOT NULL")
+		p.sound("t")
+		p.await(p.here, "SELECT attnotnull FROM pg_attribute WHERE attrelid = 't'::regclass AND attname = 'n'", "t")
+		if p.text(p.there, "SELECT current_setting('server_version_num')::int >= 180000") == "t" {
+			p.source("ALTER TABLE u ALTER n DROP NOT NULL; INSERT INTO u VALUES (1); ALTER TABLE u ADD NOT NULL n NOT VALID")
+			p.alarmed("u", "is NOT NULL on the source")
+			p.equal("u")
+		}
+	})
+}

@@ -143,7 +143,7 @@ func (w *worker) lookForWork(ctx context.Context) error {
 		if t := w.tables[oid]; t != nil && now == unpublished {
 			w.raise(t, false, "the source stopped publishing it")
 		} else if t != nil {
-			t.altered = now != t.Fingerprint
+			t.altered = now != t.Fingerprint || len(t.Relaxed) > 0
 		}
 	}
 	w.takeChecks()
@@ -404,6 +404,9 @@ func (w *worker) applyChunk(ctx context.Context, c chunk) (err error) {
 	if !p.followed {
 		p.followed, t.altered = true, false
 		if err := w.checkCoverage(ctx, p); err != nil {
+			return err
+		}
+		if err := w.restoreRules(ctx, p); err != nil {
 			return err
 		}
 		if err := w.follow(ctx, t, p.def, p.def.columns()); err != nil {

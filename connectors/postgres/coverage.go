@@ -19,6 +19,11 @@ type coverage struct {
 	Partitions map[uint32]partition `json:"partitions,omitempty"`
 	// Versions is that of the table's storage. When it changes with the files of partitions, ALTER TABLE has rewritten them.
 	Versions string `json:"versions"`
+	// File is the table's relfilenode, and Changed the transaction that last changed its row of pg_class.
+	File    uint32 `json:"file,omitempty"`
+	Changed uint32 `json:"changed,omitempty"`
+	// Named says that a publication lists the table by itself, which keeps it from becoming UNLOGGED.
+	Named bool `json:"named,omitempty"`
 }
 
 // partition is a partition of a table that is published through its root.
@@ -49,6 +54,8 @@ const partitionsSQL = `(WITH RECURSIVE tree AS (SELECT inhrelid, xmin::text::int
 
 // coverageSQL is the coverage of table c. ATTACH PARTITION writes the rows of all columns in pg_attribute again, except those of system columns.
 const coverageSQL = `(SELECT json_build_object('versions', ` + versionsSQL + `, 'memberships', array_agg(name ORDER BY name),
+	'file', c.relfilenode::int8, 'changed', c.xmin::text::int8,
+	'named', EXISTS (SELECT FROM pg_publication_rel JOIN pg_publication pub ON pub.oid = prpubid WHERE prrelid = c.oid AND pubname = ANY($1)),
 	'whole', array_agg(name ORDER BY name) FILTER (WHERE NOT filtered AND pubinsert AND pubupdate AND pubdelete AND pubtruncate),
 	'omits', concat_ws(' ', CASE WHEN NOT bool_or(pubinsert) THEN 'insert' END, CASE WHEN NOT bool_or(pubupdate) THEN 'update' END,
 		CASE WHEN NOT bool_or(pubdelete) THEN 'delete' END, CASE WHEN NOT bool_or(pubtruncate) THEN 'truncate' END),
@@ -60,7 +67,7 @@ const coverageSQL = `(SELECT json_build_object('versions', ` + versionsSQL + `, 
 func samePartition(a, b partition) bool { return a.File == b.File && a.Link == b.Link }
 
 func (c *coverage) equal(other *coverage) bool {
-	return c != nil && (c.Partitions == nil || c.Versions == other.Versions) && slices.Equal(c.Memberships, other.Memberships) && maps.EqualFunc(c.Partitions, other.Partitions, samePartition)
+	return c != nil && c.File == other.File && (c.Partitions == nil || c.Versions == other.Versions) && slices.Equal(c.Memberships, other.Memberships) && maps.EqualFunc(c.Partitions, other.Partitions, samePartition)
 }
 
 // continuedBy reports whether the publications have sent the same changes all the time between c and now.
@@ -89,6 +96,9 @@ func (w *worker) checkCoverage(ctx context.Context, p *pass) (err error) {
 	if was == nil {
 		return nil
 	}
+	if t.mayHaveBeenUnlogged(was) && !(p.whole && !t.Ready && (t.Stale || t.Key == nil)) { // Such a copy removes what the source lacks.
+		w.recopy(t)
+	}
 	reason := "its publication was changed, or did not include it for a while"
 	if was.continuedBy(now) {
 		if reason, err = w.changedPartitions(ctx, p, was); reason == "" {
@@ -102,6 +112,16 @@ func (w *worker) checkCoverage(ctx context.Context, p *pass) (err error) {
 		w.recopy(t)
 	}
 	return nil
+}
+
+// mayHaveBeenUnlogged reports whether the source may have left changes out of its WAL since an earlier coverage. SET LOGGED leaves no other
+// trace than a new file, as VACUUM FULL does, and a load may follow a TRUNCATE in the same transaction.
+func (t *table) mayHaveBeenUnlogged(was *coverage) bool {
+	now := t.Coverage
+	if was.File == 0 || was.File == now.File || now.Named && slices.Equal(was.Memberships, now.Memberships) {
+		return false
+	}
+	return t.canRecopy() || now.Changed != t.Truncated // A TRUNCATE is too common to raise an alarm.
 }
 
 func (w *worker) changedPartitions(ctx context.Context, p *pass, was *coverage) (reason string, err error) {

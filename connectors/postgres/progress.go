@@ -66,6 +66,8 @@ type tableState struct {
 	Reselected lsn `json:"reselected,omitempty"`
 	// Truncated is the source's transaction that truncated the table last.
 	Truncated uint32 `json:"truncated,omitempty"`
+	// Relaxed are the attributes whose NOT NULL was dropped here because of a row, until the source's definition has been read again.
+	Relaxed []int16 `json:"relaxed,omitempty"`
 	// Alarm says why the table may differ from its source. Repairs says that it ends with the copy that is under way.
 	Alarm   string `json:"alarm,omitempty"`
 	Repairs bool   `json:"repairs,omitempty"`
@@ -112,6 +114,9 @@ func (p *progress) read(key uint32, state string) (err error) {
 	t := &table{oid: key}
 	if err := json.Unmarshal([]byte(state), &t.tableState); err != nil {
 		return err
+	}
+	if t.Coverage != nil && t.Coverage.File == 0 {
+		t.Coverage.File = t.Storage.File
 	}
 	p.tables[key] = t
 	t.topic, err = catalog.ParseTopicID(t.Topic)
