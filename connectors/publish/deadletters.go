@@ -27,7 +27,7 @@ func (p *Publisher) SettleDeadLetters(ctx context.Context, pub *catalog.Publicat
 	if err != nil {
 		return 0, err
 	}
-	queue, err := findTopic(p.o.Log, pub.Option("topic"))
+	queue, err := p.o.findDestination(pub, pub.Option("topic"))
 	if err != nil {
 		return 0, err
 	}

@@ -194,7 +194,7 @@ func (s *sender) deliver(ctx context.Context) error {
 	}
 	out, counter := newOutput(), &s.progress.Delivered
 	err := s.route.Deliver(ctx, m, func(reason string) error {
-		dead, err := findTopic(s.o.Log, s.publication.Option("dead_letter_topic"))
+		dead, err := s.o.findDestination(s.publication, s.publication.Option("dead_letter_topic"))
 		out, counter = newOutput(), &s.progress.Dead
 		for _, r := range batch {
 			out.add(log.Partition{Topic: dead.ID}, r.Key, r.Value, record.Header{Key: []byte(errorHeader), Value: []byte(reason)},

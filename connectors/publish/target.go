@@ -203,7 +203,7 @@ func (t *target) destination(ctx context.Context, name string) (*destination, er
 			return nil, err
 		}
 	}
-	if d.topic, err = findTopic(t.o.Log, name); err != nil {
+	if d.topic, err = t.o.findDestination(t.publication, name); err != nil {
 		return nil, err
 	}
 	d.shardKey = t.findShardKey(d.topic)
@@ -213,9 +213,19 @@ func (t *target) destination(ctx context.Context, name string) (*destination, er
 	return d, nil
 }
 
+// findDestination returns a topic to which a publication is about to write. It fails if the records would pass a trigger.
+func (o *Options) findDestination(pub *catalog.Publication, name string) (log.Topic, error) {
+	topic, err := findTopic(o.Log, name)
+	if err != nil {
+		return topic, err
+	}
+	rel, _ := o.Catalog.Current().ByTopic(topic.ID)
+	return topic, schemachange.CheckTriggers(pub, rel)
+}
+
 // isPermanent reports whether an error would come again as long as nobody changes a definition or a privilege.
 func isPermanent(err error) bool {
-	return slices.Contains([]errs.Kind{errs.Invalid, errs.Exists, errs.Denied, errs.Limit}, errs.KindOf(err))
+	return slices.Contains([]errs.Kind{errs.Invalid, errs.Exists, errs.Denied, errs.Limit, errs.Unsupported}, errs.KindOf(err))
 }
 
 func (t *target) newEncoder(ctx context.Context, topic string) (encoder, error) {

@@ -124,6 +124,12 @@ func (s *Server) endTxn(ctx context.Context, r *request, q *kmsg.EndTxnRequest) 
 	a.ProducerID, a.ProducerEpoch = -1, -1
 	bumpsEpoch := r.version >= 5
 	p, err := s.coordinator.endTxn(ctx, s.log, q, bumpsEpoch)
+	if errs.Is(err, errs.Constraint) { // A relation refuses the records, so the client can only abort (KIP-890).
+		err = kerr.InvalidTxnState
+		if r.version >= 4 {
+			err = kerr.TransactionAbortable
+		}
+	}
 	a.ErrorCode = txnCode(err, r.version >= 2)
 	if err == nil {
 		a.ProducerID, a.ProducerEpoch = p.ID, p.Epoch

@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"fmt"
 
+	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -77,5 +79,19 @@ func (n *Node) setHook(rel *catalog.Relation, ordered bool) {
 			hook = n.Schemas.Admit(t.ID, hook)
 		}
 		n.Log.Admit(t.ID, hook)
+	}
+}
+
+// raiseTriggerAlarms names the triggers that the records of a Kafka cluster pass, because no hook can refuse those. Only stored definitions
+// of an earlier release have such triggers.
+func (n *Node) raiseTriggerAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
+	if !n.traits.ExternalLog {
+		return
+	}
+	for _, rel := range n.Catalog.Current().Relations() {
+		if t := rel.GuardingTrigger(catalog.OnChange, false); t != nil && rel.IsTableOrStream() && v.Sees(rel) {
+			raise("error", fmt.Sprintf("trigger %q on %q does not run for the records of Kafka producers", t.Name, rel.Name),
+				fmt.Sprintf("Give the table the option %s = '%s' to accept that, or drop the trigger.", catalog.TriggersOption, catalog.SQLOnly))
+		}
 	}
 }

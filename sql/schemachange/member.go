@@ -321,6 +321,12 @@ func (d *definer) targetTopic(p *catalog.Publication, wanted log.Topic) (log.Top
 			return wanted, err
 		}
 	}
+	// A stored publication into this topic must stay alterable, because a start redefines its relations. It fails when it writes.
+	if stored := d.s.db.o.Catalog.Current().PublicationInto(name); stored == nil || stored.ID != p.ID {
+		if err := CheckTriggers(p, rel); err != nil {
+			return wanted, err
+		}
+	}
 	t := d.s.topicOf(rel)
 	return log.Topic{Name: name, Partitions: t.Partitions, Config: t.Config}, nil
 }

@@ -7,23 +7,46 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// keepsTriggers refuses a definition whose triggers would have to guard a topic of a Kafka cluster. The cluster acknowledges its records,
-// so they cannot be refused.
+// keepsTriggers refuses a definition whose triggers would have to guard records that cannot be refused: those that a Kafka cluster has
+// acknowledged, and those of a publication.
 func (d *definer) keepsTriggers(r *catalog.Record) error {
 	rel := r.Relation
-	if rel == nil || !d.s.db.shared() || !rel.IsTableOrStream() || rel.Temporary() {
+	if rel == nil || !rel.IsTableOrStream() || rel.Temporary() {
 		return nil
 	}
-	trigger := rel.GuardingTrigger(catalog.OnChange, false)
+	events := catalog.OnInsert
+	if d.s.db.shared() {
+		events = catalog.OnChange
+	}
+	trigger := rel.GuardingTrigger(events, false)
 	if trigger == nil {
 		return nil
 	}
 	// A stored definition with such a trigger must stay alterable, because a start redefines relations.
 	stored, ok := d.s.snapshot().ByTopic(rel.Topic)
-	if ok && stored.GuardingTrigger(catalog.OnChange, false) != nil && len(rel.Triggers) <= len(stored.Triggers) {
+	if ok && stored.GuardingTrigger(events, false) != nil && len(rel.Triggers) <= len(stored.Triggers) {
 		return nil
 	}
-	return errs.SQL(codes.FeatureNotSupported, "trigger %q cannot guard %q against the producers of a Kafka cluster", trigger.Name, rel.Name).
-		WithDetail("The cluster acknowledges their records, and no trigger runs for them.").
-		WithHint("Give the table the option %s = '%s'.", catalog.TriggersOption, catalog.SQLOnly)
+	if d.s.db.shared() {
+		return errs.SQL(codes.FeatureNotSupported, "trigger %q cannot guard %q against the producers of a Kafka cluster", trigger.Name, rel.Name).
+			WithDetail("The cluster acknowledges their records, and no trigger runs for them.").
+			WithHint("Give the table the option %s = '%s'.", catalog.TriggersOption, catalog.SQLOnly)
+	}
+	if p := d.s.snapshot().PublicationInto(rel.TopicName); p != nil {
+		return CheckTriggers(p, rel)
+	}
+	return nil
+}
+
+// CheckTriggers fails if the records of a publication would pass a trigger of the relation whose topic they go to. rel may be nil.
+func CheckTriggers(p *catalog.Publication, rel *catalog.Relation) error {
+	if rel == nil {
+		return nil
+	}
+	trigger := rel.GuardingTrigger(catalog.OnInsert, false)
+	if trigger == nil {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "trigger %q on %q cannot run for the records of publication %q", trigger.Name, rel.Name, p.Name).
+		WithHint("Give the stream the option %s = '%s'.", catalog.TriggersOption, catalog.SQLOnly)
 }

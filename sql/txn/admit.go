@@ -143,11 +143,7 @@ func (in *admission) decode(p *relationBatch) error {
 		kind, refuses = errs.Invalid, true
 	}
 	refuse := func(cause error) error { return errs.New(kind, "%q refuses the record: %w", r.Name, cause) }
-	// Nothing can be refused that a Kafka cluster has acknowledged, so there a relation cannot get a trigger that guards it.
-	var guards guardingTriggers
-	if in.seq.o.Log.Shared() == nil {
-		guards = findGuardingTriggers(in.seq.o.Catalog.Current(), r)
-	}
+	guards := in.seq.guardsOf(r)
 	switch transactional := isTransactional(in.request); {
 	// A keyed stream numbers the events of each key consecutively, and an aborted Kafka transaction would leave a gap in those numbers.
 	case transactional && r.Events != nil:

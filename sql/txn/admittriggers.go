@@ -1,10 +1,13 @@
 package txn
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
@@ -22,9 +25,10 @@ type guardingTrigger struct {
 // guardingTriggers are those of a relation, for a record with a row and for a delete.
 type guardingTriggers struct{ write, remove guardingTrigger }
 
-func findGuardingTriggers(snap *catalog.Snapshot, r *catalog.Relation) (g guardingTriggers) {
-	switch {
-	case !snap.HasRoutines():
+// guardsOf returns no triggers over a Kafka cluster, because nothing can be refused that the cluster has acknowledged.
+func (s *Sequencer) guardsOf(r *catalog.Relation) (g guardingTriggers) {
+	switch snap := s.o.Catalog.Current(); {
+	case !snap.HasRoutines(), s.o.Log.Shared() != nil:
 	case r.Kind == catalog.Stream:
 		g.write = findFired(snap, r, catalog.OnInsert)
 	default:
@@ -82,4 +86,57 @@ func (g *guardingTriggers) check(d *ingest.Decoded) error {
 		}
 	}
 	return nil
+}
+
+// checkTxnTriggers refuses the commit of a Kafka transaction whose records for r would pass a trigger. Each record was checked when it
+// arrived, but the trigger may be newer. batches are those of log.TxnHook.
+func (s *Sequencer) checkTxnTriggers(ctx context.Context, r *catalog.Relation, batches []log.PartitionBatch) error {
+	guards := s.guardsOf(r)
+	if guards == (guardingTriggers{}) {
+		return nil
+	}
+	codec, err := s.o.Codec(r)
+	if err != nil {
+		return err
+	}
+	check := func(p log.Partition, batch []byte) error {
+		d, err := codec.DecodeWithin(batch, ingest.Place{Topic: p.Topic, Partition: p.Index}, max(s.o.Memory.Limit(), minBatchMemory))
+		if err != nil {
+			return err
+		}
+		if err := guards.check(d); err != nil {
+			return errs.New(errs.Constraint, "%q refuses the transaction: %w", r.Name, err)
+		}
+		return nil
+	}
+	for _, b := range batches {
+		switch {
+		case b.Partition.Topic != r.Topic:
+		case b.Batch != nil:
+			err = check(b.Partition, b.Batch)
+		default:
+			err = s.visitUnstable(ctx, b.Partition, check)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// visitUnstable visits the batches of producers' transactions from a partition's last stable offset on. They include all open transactions.
+func (s *Sequencer) visitUnstable(ctx context.Context, p log.Partition, visit func(log.Partition, []byte) error) error {
+	bounds, err := s.o.Log.Bounds(p)
+	if err != nil {
+		return err
+	}
+	reader := record.NewReader(s.o.Log, p, bounds.Stable, bounds.End)
+	for reader.Next(ctx) {
+		if b := reader.Batch(); b.Transactional() && !b.Control() && !log.IsBulkProducer(b.ProducerID) {
+			if err := visit(p, b.Bytes); err != nil {
+				return err
+			}
+		}
+	}
+	return reader.Err()
 }

@@ -39,6 +39,11 @@ func (s *Sequencer) AdmitTxn(table func(log.TopicID) *catalog.Relation) log.TxnH
 // commit.
 func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation, batches []log.PartitionBatch, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	s.awaitBacklog(ctx, relations)
+	for _, r := range relations {
+		if err := s.checkTxnTriggers(ctx, r, batches); err != nil {
+			return nil, err
+		}
+	}
 	changes, fits, err := s.decodeTxn(relations, batches)
 	if err != nil {
 		return nil, err

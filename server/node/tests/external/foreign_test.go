@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,10 +17,13 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // What other clients of the cluster do: transactions that go on and that abort show nowhere, and a record of a table counts with any
@@ -154,4 +158,30 @@ func TestExternalSettings(t *testing.T) {
 			t.Errorf("%s: %v", says, err)
 		}
 	}
+}
+
+// An earlier release let a table of a Kafka cluster have a trigger that its producers pass.
+func TestATriggerThatProducersPassIsAnAlarm(t *testing.T) {
+	t.Parallel()
+	s := nodetest.StartWith(t, node.Config{Brokers: kafkatest.Borrow(t).Brokers})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY) WITH (triggers = 'sql_only')",
+		"CREATE FUNCTION guard() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END'",
+		"CREATE TRIGGER guard BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION guard()", "TABLE t")
+	stored, _ := s.Catalog.Current().Lookup("public", "t")
+	old := *stored
+	old.Options = maps.Clone(old.Options)
+	delete(old.Options, catalog.TriggersOption)
+	definition := catalog.Record{ID: old.ID, Version: old.Version + 1, Relation: &old}
+	value, err := definition.Encode()
+	fixture.MustSucceed(t, err)
+	_, err = log.Commit(t.Context(), s.Log, log.Append{Batches: []log.PartitionBatch{{Partition: log.Partition{Topic: log.CatalogTopicID}, Batch: fixture.BatchOf(t, string(value))}}})
+	fixture.MustSucceed(t, err)
+	isRaised := func() bool {
+		_, health := fixture.Ask(s.HTTP, "GET", "/v1/health", "")
+		return strings.Contains(health, "does not run for the records of Kafka producers")
+	}
+	nodetest.Until(t, "the alarm", isRaised)
+	nodetest.Exec(t, c, "ALTER TABLE t SET (triggers = 'sql_only')")
+	nodetest.Until(t, "the end of the alarm", func() bool { return !isRaised() })
 }
