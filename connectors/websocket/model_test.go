@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 // followed are relations, and live queries.
@@ -147,7 +148,7 @@ func (w *world) dml() string {
 	}[w.random.IntN(5)]
 }
 
-// produce appends records as a Kafka client does, some of which are rejected.
+// produce appends records. If a constraint refuses them, a Kafka client sends one that is rejected instead.
 func (w *world) produce() string {
 	var records []map[string]any
 	for range 1 + w.random.IntN(6) {
@@ -156,7 +157,12 @@ func (w *world) produce() string {
 	if w.random.IntN(2) == 0 {
 		records = append(records, map[string]any{"topic": "t", "value": map[string]int{"id": w.random.IntN(20), "n": w.random.IntN(9)}})
 	}
-	if status, b := w.post("/v1/append", map[string]any{"records": records}); status != http.StatusOK {
+	status, b := w.post("/v1/append", map[string]any{"records": records})
+	if status == http.StatusBadRequest && strings.Contains(string(b), "positive") {
+		fixture.ProduceValues(w.t, w.server.Load().Kafka, "s", `{"id": 1, "n": -1}`)
+		return "produce a record that is rejected"
+	}
+	if status != http.StatusOK {
 		w.t.Fatalf("%v: %s", records, b)
 	}
 	return fmt.Sprint("produce ", records)

@@ -23,7 +23,6 @@ var logKinds = []string{"log.SharedLog", "log.Replicated", "*broker.Broker", "*e
 // asksForTheMode lists the packages and files outside log and the mode's own files that may ask, each with its reason.
 var asksForTheMode = map[string]string{
 	"backup":                          "offsets in a Kafka cluster do not rise with Positions, so a backup renumbers them and needs every append",
-	"connectors/feed/reader.go":       "only a member of a sharded cluster can resume the exchange of a paused view",
 	"connectors/http/topics.go":       "only a Kafka cluster has topics that the database has not declared",
 	"features/zk/merkle/removal.go":   "the leader writes through its term's handle, and a feature cannot import the node",
 	"server/node/datadir/snapshot.go": "it links the log's files for stopped servers too, which have no mode",

@@ -201,7 +201,7 @@ func TestFirstScanPassesAStalledMaintainer(t *testing.T) {
 	condition, open := gate(t, 0)
 	nodetest.Exec(t, writer, "CREATE MATERIALIZED VIEW slow AS SELECT id, k FROM t WHERE "+condition)
 	reader := s.Connect(t)
-	nodetest.Exec(t, reader, "SET statement_timeout = '20s'", "TABLE slow LIMIT 1")
+	nodetest.Exec(t, reader, "SET statement_timeout = '20s'", "TABLE slow LIMIT 1", "SET miracledb.read = session")
 	nodetest.Exec(t, writer, "INSERT INTO t VALUES (0, 1, 0)", "SELECT k FROM t WHERE id = 0", "SELECT pg_sleep(0.1)")
 	own := background(writer, "SELECT sum(k) FROM slow")
 	for range 2 {

@@ -88,13 +88,14 @@ var sizes = map[string]func(*node.Config){
 
 // delayStep makes every other view slow, and now and then any view, so that the views are at different Positions.
 func delayStep(ctx context.Context, view delta.RelationID) {
-	switch n := rand.IntN(100); {
+	random := rand.New(rand.NewPCG(uint64(view), uint64(time.Now().UnixNano()))) // The time is simulated.
+	switch n := random.IntN(100); {
 	case n < 2:
 		clock.Sleep(ctx, 900*time.Millisecond)
 	case n < 60 && view%4 == 0: // In a cluster, such a view is exempt from some cuts.
 		clock.Sleep(ctx, 150*time.Millisecond)
 	case n < 10 || n < 60 && view%2 == 0:
-		clock.Sleep(ctx, time.Duration(rand.IntN(60))*time.Millisecond)
+		clock.Sleep(ctx, time.Duration(random.IntN(60))*time.Millisecond)
 	}
 }
 

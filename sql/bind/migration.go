@@ -161,14 +161,18 @@ func (m Migration) judgeRoutines(view *catalog.Relation) (verdict Verdict) {
 	return verdict
 }
 
-// mayUse reports whether the routines name a type, or a type or relation that may contain it.
+// mayUse reports whether the routines name a type, or a type or relation that contains it.
 func (x *Reach) mayUse(t *catalog.UserType) bool {
+	hasType := func(c catalog.Column) bool { return c.Type.UsesEnum(t.OID()) || c.Domain != nil && c.Domain.ID == t.ID }
 	for name := range x.Types {
-		if named, ok := x.in.Type(name[0], name[1]); ok && (named.ID == t.ID || named.Labels == nil) {
+		if named, ok := x.in.Type(name[0], name[1]); ok && (named.ID == t.ID || named.Type().UsesEnum(t.OID())) {
+			return true
+		}
+		if rel, ok := x.in.Lookup(name[0], name[1]); ok && slices.ContainsFunc(rel.Columns, hasType) {
 			return true
 		}
 	}
-	return x.relation != nil
+	return false
 }
 
 // RoutinesOf lists the routines that a view calls, itself or in the plain views that it reads.

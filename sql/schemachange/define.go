@@ -34,6 +34,8 @@ type definer struct {
 	replaced delta.RelationID
 	// discardsExpired says that this view may lose what expired rows have contributed to it.
 	discardsExpired bool
+	// before is the catalog under which that view has run, if the statement has changed what its text means. Otherwise it is nil.
+	before *catalog.Snapshot
 	// untried is set if the query of that view cannot run before the commit.
 	untried bool
 	// vacant are the topic names that the statement has found free in a Kafka cluster: no other program has a topic of that name.

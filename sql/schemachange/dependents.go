@@ -1,7 +1,6 @@
 package schemachange
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -61,38 +60,46 @@ func (s *Changer) followViews(ctx context.Context, before *catalog.Snapshot, ear
 		}
 	}
 	m, concerned := newMigration(before, s.snapshot(), added)
-	var changed []*catalog.Relation
+	// All verdicts come first, because following one view may redefine those that read it.
+	follow := map[delta.RelationID]func(*definer, *catalog.Relation) error{}
 	for _, view := range concerned {
-		verdict := bind.Changed
-		if view.Kind == catalog.MaterializedView {
-			if verdict, err = m.Judge(view.ID); err != nil {
-				return s.cannotFollowChange(view, err)
-			}
-		}
-		if verdict == bind.Changed {
-			changed = append(changed, view)
-		}
-	}
-	for _, view := range changed {
-		d := &definer{s: s, ctx: ctx}
-		view, _ = s.snapshot().ByID(view.ID) // It may read the successor of another view by now.
-		switch {
-		case view == nil:
-		case view.Kind == catalog.View && replaces:
-			err = d.renewInputs(view)
-		case view.Kind == catalog.View:
-		case !replaces:
-			err = d.computeAgain(view)
-		case !s.who().Owns(&view.Access):
-			err = denied("must be owner of materialized view %s, whose rows this would change", view.Name)
-		default:
-			err = d.requery(view)
-		}
-		if err != nil {
+		if follow[view.ID], err = s.chooseAction(m, view, replaces); err != nil {
 			return err
 		}
 	}
+	for _, view := range concerned {
+		if now, exists := s.snapshot().ByID(view.ID); exists && follow[view.ID] != nil {
+			if err := follow[view.ID](&definer{s: s, ctx: ctx, before: before}, now); err != nil {
+				return err
+			}
+		}
+	}
 	return nil
+}
+
+// chooseAction returns what a migration needs done to a view, or nil.
+func (s *Changer) chooseAction(m bind.Migration, view *catalog.Relation, replaces bool) (func(*definer, *catalog.Relation) error, error) {
+	was, _ := m.Before.ByID(view.ID)
+	isComputedAgain := !view.SameRows(was) // The statement has given it another input, or another text.
+	switch {
+	case view.Kind == catalog.View && replaces:
+		return (*definer).renewInputs, nil
+	case view.Kind == catalog.View, isComputedAgain && replaces:
+		return nil, nil
+	case isComputedAgain:
+		return (*definer).refit, nil
+	}
+	switch verdict, err := m.Judge(view.ID); {
+	case err != nil:
+		return nil, s.cannotFollowChange(view, err)
+	case verdict != bind.Changed:
+		return nil, nil
+	case !replaces:
+		return (*definer).computeAgain, nil
+	case !s.who().Owns(&view.Access):
+		return nil, denied("must be owner of materialized view %s, whose rows this would change", view.Name)
+	}
+	return (*definer).requery, nil
 }
 
 // committedWith returns the committed catalog with some of the transaction's records.
@@ -104,8 +111,7 @@ func (s *Changer) committedWith(records []*catalog.Record) (snap *catalog.Snapsh
 	return snap, err
 }
 
-// newMigration returns the change that some records make, and the views that it may concern, each after those that it reads. It leaves out
-// a view that the records themselves replace.
+// newMigration returns the change that some records make, and the views that it may concern, each after those that it reads.
 func newMigration(before, after *catalog.Snapshot, records []*catalog.Record) (m bind.Migration, concerned []*catalog.Relation) {
 	m = bind.Migration{Before: before, After: after}
 	replacesRoutine := false
@@ -119,7 +125,8 @@ func newMigration(before, after *catalog.Snapshot, records []*catalog.Record) (m
 		case r.Routine != nil:
 			was := before.Routine(r.ID)
 			replacesRoutine = replacesRoutine || was != nil && !was.SameBehavior(r.Routine)
-		case r.Relation != nil && existed && !bindsAlike(was, r.Relation):
+		case r.Relation == nil:
+		case existed && !bindsAlike(was, r.Relation), !existed && r.Relation.Replaces != 0:
 			concerned = appendReaders(concerned, after, r.ID)
 		}
 	}
@@ -131,8 +138,8 @@ func newMigration(before, after *catalog.Snapshot, records []*catalog.Record) (m
 		}
 	}
 	return m, innermostFirst(slices.DeleteFunc(concerned, func(view *catalog.Relation) bool {
-		was, existed := before.ByID(view.ID)
-		return !existed || view.PartOf != 0 || view.Temporary() || view.Kind == catalog.MaterializedView && !view.SameRows(was)
+		_, existed := before.ByID(view.ID)
+		return !existed || view.PartOf != 0 || view.Temporary()
 	}))
 }
 
@@ -149,7 +156,8 @@ func appendReaders(list []*catalog.Relation, snap *catalog.Snapshot, id delta.Re
 		if view.Query == "" || slices.Contains(list, view) {
 			continue
 		}
-		if list = append(list, view); view.Kind == catalog.View {
+		list = append(list, view)
+		if view.Kind == catalog.View {
 			list = appendReaders(list, snap, view.ID)
 		}
 	}
@@ -175,22 +183,42 @@ func (d *definer) renewInputs(view *catalog.Relation) error {
 
 // computeAgain has a materialized view computed from its inputs with the commit. add refuses that if the view's rows are history.
 func (d *definer) computeAgain(view *catalog.Relation) error {
+	next := nextGeneration(view)
+	if err := d.fitWholeRows(next); err != nil {
+		return err
+	}
+	return d.add(&catalog.Record{ID: next.ID, Relation: next})
+}
+
+// refit is computeAgain for a view that is computed again anyway.
+func (d *definer) refit(view *catalog.Relation) error {
+	next := clone(view)
+	if err := d.fitWholeRows(next); err != nil || next.Stage == view.Stage {
+		return err
+	}
+	return d.add(&catalog.Record{ID: next.ID, Relation: next})
+}
+
+// fitWholeRows fits a view to the columns that its inputs have now. It fails if the view stores rows whose columns have changed.
+func (d *definer) fitWholeRows(view *catalog.Relation) error {
 	snap := d.s.snapshot()
 	query, err := ViewQuery(view, snap)
 	if err != nil {
-		return d.s.cannotFollowChange(view, err)
+		return nil // It was failing before.
 	}
 	for i, c := range view.Shown() {
-		if now := query.Columns()[i].Type; c.Type.Nesting() > 0 && !now.SameFields(c.Type) {
+		if !hasSameFieldNames(c.Type, query.Columns()[i].Type) {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns of rows that materialized view %s stores in column %s", view.Name, c.Name).
 				WithHint("%s", ddl.AdviceToDrop(snap, view))
 		}
 	}
-	next := nextGeneration(view)
-	if err := d.retypeParts(d.ctx, next, snap); err != nil {
-		return err
-	}
-	return d.add(&catalog.Record{ID: next.ID, Relation: next})
+	return d.retypeParts(d.ctx, view, snap)
+}
+
+func hasSameFieldNames(a, b row.Type) bool {
+	ours, _ := a.Fields()
+	theirs, _ := b.Fields()
+	return slices.EqualFunc(ours, theirs, func(a, b row.Field) bool { return a.Name == b.Name && hasSameFieldNames(a.Type, b.Type) })
 }
 
 // nextGeneration returns the definition under which a relation's derived rows are computed again.
@@ -229,8 +257,11 @@ func (d *definer) rebind(view *catalog.Relation, snap *catalog.Snapshot) (plan.N
 	if err := bind.Rebind(view, snap, d.s.roles().Subject(view.OwnerID(), database)); err != nil {
 		return nil, err
 	}
+	if err := followable(snap, view); err != nil {
+		return nil, err
+	}
 	query, err := ViewQuery(view, snap)
-	if err = cmp.Or(err, followable(snap, view)); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if what := plan.SessionNeed(query); what != "" {
@@ -244,13 +275,10 @@ func (d *definer) rebind(view *catalog.Relation, snap *catalog.Snapshot) (plan.N
 // FollowNewLabels runs before a commit, and corrects the views that have failed on a row for want of a label which the transaction adds. Any
 // other view just keeps running. This waits for the commit because the views' inputs must stand still from then on.
 func (s *Changer) FollowNewLabels(ctx context.Context) error {
-	if !s.ChangesAdmission(s.records()) {
-		return nil
-	}
 	committed, _ := s.committedWith(nil)
 	m, concerned := newMigration(committed, s.snapshot(), s.records())
 	for _, view := range concerned {
-		if view.Kind != catalog.MaterializedView {
+		if was, _ := committed.ByID(view.ID); view.Kind != catalog.MaterializedView || !view.SameRows(was) {
 			continue
 		}
 		if verdict, _ := m.Judge(view.ID); verdict == bind.Unchanged { // A failure has ended its statement.
@@ -274,10 +302,13 @@ const maxReadFaults = 100_000
 
 // mayLackLabels reports whether a view may have failed on a label that a migration adds, by the time of the commit.
 func (d *definer) mayLackLabels(view *catalog.Relation, m bind.Migration) (bool, error) {
-	if d.s.db.shared() && d.keptAs(view) == "" { // Kafka's producers cannot be held, and other shards have faults of their own.
+	// Only the history of a stream is worth a wait for its writers. Kafka's producers cannot be held, and other shards have their own faults.
+	sources := m.After.WithSources(view)
+	readsStream := slices.ContainsFunc(sources, func(r *catalog.Relation) bool { return r.Kind == catalog.Stream })
+	if (!readsStream || d.s.db.shared()) && d.keptAs(view) == "" {
 		return true, nil
 	}
-	for _, source := range m.After.WithSources(view) {
+	for _, source := range sources {
 		if hasRecords(source) && !d.s.db.shared() {
 			if err := d.freeze(source.ID); err != nil {
 				return false, err

@@ -41,6 +41,11 @@ func (d *definer) compileIn(snap *catalog.Snapshot, view *catalog.Relation) *ivm
 	if !exists {
 		own, snap = view, d.s.snapshot()
 	}
+	if d.before != nil {
+		if running, existed := d.before.ByID(view.ID); existed && running.Generation == own.Generation {
+			own, snap = running, d.before
+		}
+	}
 	p, _ := InspectView(own, snap)
 	return p
 }

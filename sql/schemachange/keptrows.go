@@ -133,9 +133,36 @@ func (d *definer) keepsExpired(old *catalog.Relation) error {
 		return nil
 	}
 	if d.replaced == old.ID {
-		return d.losesHistory(old, in).WithHint("Create a second view with the new query. To give those rows up, replace the view WITH (discard_expired).")
+		return d.losesHistory(old, in).WithHint(adviceToDiscard)
 	}
 	return d.losesHistory(old, in)
+}
+
+const adviceToDiscard = "Create a second view with the new query. To give those rows up, replace the materialized view WITH (discard_expired)."
+
+// keepsTotals is keepsExpired for what the new query rel reads. That may be a stream whose expired rows old has had from another view. Or
+// rel may have no incremental form, and so forget each row as it expires.
+func (d *definer) keepsTotals(old, rel *catalog.Relation) error {
+	snap := d.s.snapshot()
+	if d.discardsExpired || d.continued[old.ID] || snap.FindExpiringInput(rel) == nil {
+		return nil
+	}
+	was := d.programs(snap)(old)
+	if was == nil || was.Class == ivm.Recompute {
+		return nil
+	}
+	sources := cmp.Or(d.before, snap).WithSources(old)
+	gained := clone(rel)
+	gained.DependsOn = slices.DeleteFunc(slices.Clone(rel.DependsOn), func(id delta.RelationID) bool {
+		return slices.Contains(old.DependsOn, id) || !slices.ContainsFunc(sources, func(r *catalog.Relation) bool { return r.ID == id })
+	})
+	if in := d.findExpired(gained); in != nil {
+		return d.losesHistory(old, in).WithHint(adviceToDiscard)
+	}
+	if is, err := d.inspectNew(rel); err == nil && is.Class == ivm.Recompute && snap.FindExpiringInput(rel).OnlyAdds() {
+		return d.losesHistory(old, snap.FindExpiringInput(rel)).WithDetail("The new query has no incremental form, because of %s.", is.Reason).WithHint(adviceToDiscard)
+	}
+	return nil
 }
 
 // keepsHeldWindows refuses to replace a final view whose windows a fault has held open until their events have expired. Only the running

@@ -51,6 +51,9 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err != nil {
 		return err
 	}
+	if err := d.keepsTotals(old, rel); err != nil {
+		return err
+	}
 	if sameID {
 		rel.ID, rel.Key = old.ID, old.Key
 		if !d.s.isCommitted(old) {

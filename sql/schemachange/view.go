@@ -169,6 +169,9 @@ func (d *definer) addView(ctx context.Context, rel *catalog.Relation) error {
 	if err := d.add(&catalog.Record{ID: rel.ID, Relation: rel, StoppedAfter: stop}); err != nil {
 		return err
 	}
+	if err := d.checkKeptIndexes(ctx, rel); err != nil {
+		return err
+	}
 	if err := checkMaterializedReaders(d.s.snapshot(), rel); err != nil {
 		return err
 	}
@@ -187,12 +190,7 @@ const triedRows, triedRowsIfQuadratic = 100_000, 500
 // tryView runs a new materialized view's query once, so that CREATE fails where its rows cannot be computed (1/0), as in
 // PostgreSQL. Over more than triedRows rows it does not: the backfill finds the error at the commit.
 func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
-	rows := int64(0)
-	for _, id := range rel.DependsOn {
-		if of, ok := s.snapshot().ByID(id); ok {
-			rows += s.db.o.Estimate(of)
-		}
-	}
+	rows := s.estimateInput(rel)
 	if rows > triedRows || rel.SkipsFaults() || rel.Temporal {
 		return nil
 	}
@@ -210,6 +208,15 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 	}
 	s.warn(codes.Warning, "the query fails on a stored event (%v): materialized view %q fails too, unless the window of that event has closed", failure, rel.Name)
 	return nil
+}
+
+func (s *Changer) estimateInput(view *catalog.Relation) (rows int64) {
+	for _, id := range view.DependsOn {
+		if of, ok := s.snapshot().ByID(id); ok {
+			rows += s.db.o.Estimate(of)
+		}
+	}
+	return rows
 }
 
 // prefersBackfill reports whether a view's query scans a relation for each row, and a backfill will find the same errors without doing so.

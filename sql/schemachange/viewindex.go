@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,6 +58,21 @@ func (s *Changer) checkViewIndex(ctx context.Context, view *catalog.Relation, x 
 		e.Schema, e.Table, e.Constraint = view.Schema, view.Name, x.Name
 		return e
 	})
+}
+
+// checkKeptIndexes fails if the new query of a view gives rows that violate one of its unique indexes.
+func (d *definer) checkKeptIndexes(ctx context.Context, view *catalog.Relation) error {
+	if d.untried || view.SkipsFaults() || view.DefinedByPast() || d.s.estimateInput(view) > triedRows {
+		return nil
+	}
+	for i := range view.Indexes {
+		if x := &view.Indexes[i]; x.Unique {
+			if e, ok := errors.AsType[*errs.Error](d.s.checkViewIndex(ctx, view, x)); ok && e.State == codes.UniqueViolation {
+				return e
+			}
+		}
+	}
+	return nil
 }
 
 // keepIndexes gives the replacement of a materialized view the indexes of the old one, whose columns it has in the same places.

@@ -125,6 +125,16 @@ func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalo
 	return rel
 }
 
+// followNewLabels may wait for locks, so it registers a running statement, which the client can cancel.
+func (s *Session) followNewLabels(ctx context.Context) error {
+	if !s.changer.ChangesAdmission(s.tx.Records()) {
+		return nil
+	}
+	watched, done := s.resumeActivity(ctx)
+	defer done()
+	return s.clientError(watched, s.changer.FollowNewLabels(watched))
+}
+
 // stageIndexes builds the new indexes of a transaction before its commit. It registers a running statement, so that the client can cancel it.
 func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (schemachange.StagedIndexes, error) {
 	watched, done := s.resumeActivity(ctx)

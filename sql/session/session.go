@@ -377,7 +377,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.changer.CheckNamedColumns(); err != nil {
 		return err
 	}
-	if err := s.changer.FollowNewLabels(ctx); err != nil {
+	if err := s.followNewLabels(ctx); err != nil {
 		return err
 	}
 	if err := s.changer.CheckHistories(ctx); err != nil {

@@ -72,7 +72,8 @@ func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
 	case r.Relation != nil:
 		rel := r.Relation
 		// The relation that this one replaces may have been dropped earlier in the same append.
-		before := cmp.Or(old.byID.at(r.ID), old.byID.at(rel.Replaces), committed.byID.at(rel.Replaces), &Relation{})
+		same, replaced, dropped := old.byID.at(r.ID), old.byID.at(rel.Replaces), committed.byID.at(rel.Replaces)
+		before := cmp.Or(same, replaced, dropped, &Relation{})
 		rel.dateAccess(before, at)
 		if before.ID != 0 && before.Schema != rel.Schema {
 			rel.noteMove(committed.namespaces[nameIn(before.Database, before.Schema, "")], at)

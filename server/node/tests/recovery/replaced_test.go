@@ -44,7 +44,6 @@ func TestReplacedViews(t *testing.T) {
 		check(query)
 	}
 	for statement, says := range map[string]string{
-		"CREATE OR REPLACE VIEW plain AS SELECT id + 1 AS id FROM t":               `because materialized view "follows" reads it`,
 		"CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT v, n FROM named":          "infinite recursion",
 		"DROP MATERIALIZED VIEW m":                                                 "other objects depend on it",
 		"CREATE OR REPLACE MATERIALIZED VIEW follows AS SELECT 'text'::text AS id": "cannot change data type",
@@ -53,9 +52,10 @@ func TestReplacedViews(t *testing.T) {
 			t.Errorf("%s: %v, want %q", statement, err, says)
 		}
 	}
-	nodetest.Exec(t, c, "CREATE OR REPLACE VIEW plain AS SELECT id FROM t") // as it is
+	nodetest.Exec(t, c, "CREATE OR REPLACE VIEW plain AS SELECT id + 1 AS id FROM t", "INSERT INTO t VALUES (3, 1)")
 	c = fixture.RestartFromLog(t, p, dir).Connect(t)
 	check(bag)
+	nodetest.Expect(t, c, "TABLE follows ORDER BY 1", "2\n3\n4")
 }
 
 // The old query stops for memory, and again when it is replaced by itself. With more memory it would not stop, so the replay must stop it.

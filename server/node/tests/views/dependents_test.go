@@ -1,6 +1,7 @@
 package views_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -69,11 +70,12 @@ func TestAChangeThatAViewCannotFollowIsRefused(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE USER ann PASSWORD 'secret'; GRANT CREATE ON SCHEMA public TO ann; CREATE TABLE secret AS SELECT 'classified' AS word")
 	ann := fixture.ConnectAs(t, s, "ann")
 	nodetest.Exec(t, ann, "CREATE TABLE t AS SELECT 1 AS n", createScale+"'BEGIN RETURN n; END'", "CREATE VIEW p AS SELECT scale(n) AS n FROM t",
-		"CREATE MATERIALIZED VIEW v AS TABLE p")
+		"CREATE MATERIALIZED VIEW v AS TABLE p", "CREATE UNIQUE INDEX ON v (n)")
 	for statement, state := range map[string]string{
 		"CREATE OR REPLACE VIEW p AS SELECT n / 0 AS n FROM t":              "22012",
 		"CREATE OR REPLACE VIEW p AS SELECT word::int AS n FROM secret":     "42501",
 		"CREATE OR REPLACE VIEW p AS SELECT pg_backend_pid() AS n FROM t":   "2BP01",
+		"CREATE OR REPLACE VIEW p AS TABLE t UNION ALL TABLE t":             "23505",
 		"CREATE OR REPLACE VIEW p AS SELECT n FROM v":                       "42P17",
 		createScale + "'BEGIN RETURN (SELECT max(t.n) FROM public.t); END'": "2BP01",
 		"ALTER FUNCTION scale VOLATILE":                                     "2BP01",
@@ -103,7 +105,7 @@ func TestTotalsOfExpiredEventsOutliveAChangeOfNames(t *testing.T) {
 	t.Parallel()
 	s, c, now := startWithExpiredSale(t)
 	nodetest.Exec(t, c, "ALTER TABLE sales RENAME cents TO amount", "ALTER TABLE sales ADD note text", "ALTER TABLE sales DROP unused", "ALTER TABLE sales RENAME TO sold",
-		"ALTER TABLE sold ALTER amount DROP NOT NULL", "ALTER TYPE mood ADD VALUE 'y'", "ALTER TYPE mood RENAME TO kind", "ALTER TABLE shops ALTER name TYPE text", "ALTER VIEW p RENAME TO q",
+		"ALTER TABLE sold ALTER amount DROP NOT NULL", "ALTER TYPE mood ADD VALUE 'y'", "ALTER TYPE mood RENAME TO kind", "ALTER VIEW p RENAME TO q",
 		"CREATE OR REPLACE VIEW q AS SELECT s.shop, public.scale(s.amount) AS cents FROM sold s", "COMMENT ON FUNCTION scale IS 'none'", "INSERT INTO sold VALUES (1, 1)")
 	nodetest.Expect(t, c, "TABLE totals", "x|101")
 	s.Stop(t)
@@ -125,6 +127,33 @@ func TestTotalsOfExpiredEventsAreLostOnlyOnRequest(t *testing.T) {
 	nodetest.Expect(t, c, "TABLE totals", "x|101")
 	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW totals WITH (discard_expired)"+counted)
 	nodetest.Expect(t, c, "SELECT totals.*, reloptions FROM totals, pg_class WHERE relname = 'totals'", "x|1|1|")
+}
+
+func TestAReplacementCannotReadLessHistory(t *testing.T) {
+	t.Parallel()
+	now := clock.NewManual(time.Now())
+	_, c := fixture.StartAt(t, t.TempDir(), now)
+	nodetest.Exec(t, c, "CREATE TABLE s (n int) WITH (append_only, retention = '1 hour'); CREATE DOMAIN d AS int; CREATE TYPE other AS ENUM ('x')",
+		createScale+"'BEGIN RETURN n::d; END'", "CREATE MATERIALIZED VIEW archive AS TABLE s", "CREATE VIEW p AS TABLE archive", "CREATE VIEW q AS TABLE s",
+		"CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM p", "CREATE MATERIALIZED VIEW direct AS SELECT sum(scale(n)) FROM q", "INSERT INTO s VALUES (11)")
+	nodetest.Refused(t, c, "CREATE OR REPLACE VIEW q AS SELECT n::d::int AS n FROM s", "55000")
+	now.Advance(3 * time.Hour)
+	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
+	nodetest.Refused(t, c, "CREATE OR REPLACE VIEW p AS TABLE s", "55000")
+	nodetest.Exec(t, c, "ALTER TYPE other RENAME VALUE 'x' TO 'y'")
+	nodetest.Expect(t, c, "SELECT * FROM total, direct", "11|11")
+}
+
+func TestAPlainViewCannotMoveClosedWindows(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const bucketed = "CREATE OR REPLACE VIEW p AS SELECT time_bucket('1 %s', ts) AS window_start FROM s WHERE k IS DISTINCT FROM %d"
+	p.exec(fmt.Sprintf(bucketed, "minute", 0), fmt.Sprintf(fixture.CreateFinal, "closed", "SELECT window_start, count(*) AS n FROM p GROUP BY 1"))
+	p.insert(1, 10, 70)
+	nodetest.Refused(t, p.c, fmt.Sprintf(bucketed, "hour", 0), "55000")
+	p.exec(fmt.Sprintf(bucketed, "minute", 2))
+	p.insert(2, 75)
+	p.insert(1, 80, 200)
+	p.expect("closed", "1 2|0")
 }
 
 func TestKeptRowsAreComputedAgainOnceNothingNeedsThem(t *testing.T) {
