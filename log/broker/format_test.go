@@ -89,7 +89,7 @@ func describe(t *testing.T, b *Broker) string {
 				if aerr != nil {
 					t.Fatal(aerr)
 				}
-				fmt.Fprintf(&w, "partition %s/%d %+v %v aborted=%v\n", topic.Name, i, got, err, aborted)
+				fmt.Fprintf(&w, "partition %s/%d {Start:%d End:%d Clean:%d Stable:%d} %v aborted=%v\n", topic.Name, i, got.Start, got.End, got.Clean, got.Stable, err, aborted)
 			}
 		}
 	}

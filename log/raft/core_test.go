@@ -308,6 +308,7 @@ func TestAbandonedJoin(t *testing.T) {
 
 func TestNoMemberRunsBesideOneThatIsTwoReleasesOlder(t *testing.T) {
 	scenario(t, 10, 3, func(w *world, h []*host) {
+		w.lenient = true // The member is meant to fail.
 		h[0].kill()
 		h[0].self.Level = 3
 		h[0].start()

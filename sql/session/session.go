@@ -191,7 +191,8 @@ func (s *Session) parsedSettings() *cachedSettings {
 		s.cachedSettings.application = s.settings.Value("application_name")
 		s.cachedSettings.isolation = s.settings.Value("default_transaction_isolation")
 		s.cachedSettings.deferrable = s.settings.Value("default_transaction_deferrable") == "on"
-		s.cachedSettings.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle")
+		s.cachedSettings.literals = loc.String() + "," + s.settings.Value("datestyle") + "," + s.settings.Value("intervalstyle") +
+			"," + s.settings.Value("bytea_output") + "," + s.settings.Value("extra_float_digits")
 		if kB, err := strconv.ParseInt(s.settings.Value("temp_file_limit"), 10, 64); err == nil && kB >= 0 {
 			s.cachedSettings.TempFileLimit = max(limit.Bytes(kB)*limit.KiB, 1)
 		}

@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,7 +85,7 @@ func TestAReplacementCountsNoExpiredRows(t *testing.T) {
 		nodetest.Exec(t, c, "CREATE TABLE s (k int) WITH (append_only, retention = '1 minute')", counts, "INSERT INTO s VALUES (1), (2)")
 		now.Advance(2 * time.Minute)
 		nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
-		nodetest.Exec(t, c, "INSERT INTO s VALUES (1)", counts+" HAVING count(*) > 0")
+		nodetest.Exec(t, c, "INSERT INTO s VALUES (1)", strings.Replace(counts, " AS ", " WITH (discard_expired) AS ", 1)+" HAVING count(*) > 0")
 	})
 }
 

@@ -45,7 +45,7 @@ func TestViewThatBecomesATierKeepsNoRows(t *testing.T) {
 		"CREATE MATERIALIZED VIEW v AS SELECT k, at, count(*) FROM e GROUP BY 1, 2",
 		"INSERT INTO e SELECT i, now() - i * interval '1 day' FROM generate_series(1, 5) i", "ALTER TABLE e SET (retention = '1 second')")
 	nodetest.Eventually(t, c, "SELECT (SELECT count(*) FROM e), count(*) FROM v", "0|5")
-	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT k % 2 AS k, time_bucket('1 hour', at) AS at, count(*) FROM e GROUP BY 1, 2")
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v WITH (discard_expired) AS SELECT k % 2 AS k, time_bucket('1 hour', at) AS at, count(*) FROM e GROUP BY 1, 2")
 	for _, m := range cluster.Members {
 		nodetest.Eventually(t, m.Connect(t), "SELECT count(*) FROM v", "0")
 	}
