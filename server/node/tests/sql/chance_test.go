@@ -79,10 +79,14 @@ func TestOwnerOfATokenFollowsTheDefaultsOfItsRole(t *testing.T) {
 			fixture.MustSucceed(t, err)
 			return l.Owner()
 		}
-		if before, seen := owners[owner()]; seen || owner() != owner() {
+		first := owner()
+		if before, seen := owners[first]; seen {
 			t.Errorf("a token of %s is valid after %s", before, setting)
 		}
-		owners[owner()] = setting
+		if owner() != first {
+			t.Errorf("a token of %s is invalid under the same setting", setting)
+		}
+		owners[first] = setting
 	}
 }
 
