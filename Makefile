@@ -1,7 +1,7 @@
 # MiracleDB. `make run` is all a newcomer needs; `make test` does its own set-up.
 GO      ?= go
 BIN     := bin/miracledb
-STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.7.0
+STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 # Every target compiles with these flags, so that all share one build cache. They leave out debug information, which only a debugger reads:
 # stack traces and profiles do not need it. pg_query_go passes -g itself, and only GCC's -gtoggle undoes that.
