@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unicode"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 	"golang.org/x/text/cases"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -107,16 +107,16 @@ func mapCase(function, text, collation string) string {
 	tag := language.Make(localeOf(collation))
 	switch function {
 	case "upper":
-		return cases.Upper(tag).String(text)
+		return unicode15.MapCase(cases.Upper(tag).String, text)
 	case "lower":
-		return cases.Lower(tag).String(text)
+		return unicode15.MapCase(cases.Lower(tag).String, text)
 	}
 	afterDigit := false // ICU takes a digit as a word's first letter
 	return strings.Map(func(r rune) rune {
 		if afterDigit {
-			r = unicode.ToLower(r)
+			r = unicode15.ToLower(r)
 		}
-		afterDigit = unicode.IsDigit(r)
+		afterDigit = unicode15.IsDigit(r)
 		return r
-	}, cases.Title(tag).String(text))
+	}, unicode15.MapCase(cases.Title(tag).String, text))
 }

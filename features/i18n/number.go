@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 	"github.com/miracledb/miracledb/sql/expr"
 )
 
@@ -145,7 +146,7 @@ func (l *locale) styleOf(code, symbol string) style {
 	if p := l.Code.Patterns[0]; strings.Index(p, "¤") < strings.Index(p, "#") {
 		next, _ = utf8.DecodeLastRuneInString(symbol)
 	}
-	if unicode.IsSymbol(next) {
+	if unicode15.Is(unicode.S, next) {
 		return l.Sign
 	}
 	return l.Code
@@ -239,11 +240,11 @@ func plainDigits(s string) string {
 
 // asciiDigit maps a decimal digit of any script to ASCII's. Unicode encodes them in whole runs from 0 to 9.
 func asciiDigit(r rune) rune {
-	if !unicode.IsDigit(r) {
+	if !unicode15.IsDigit(r) {
 		return r
 	}
 	zero := r
-	for unicode.IsDigit(zero - 1) {
+	for unicode15.IsDigit(zero - 1) {
 		zero--
 	}
 	return '0' + (r-zero)%10

@@ -9,6 +9,8 @@ import (
 	"golang.org/x/text/collate"
 	"golang.org/x/text/language"
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // This file has the results of earlier releases. A replay needs them for the checks, generated columns and unique indexes of the
@@ -34,14 +36,14 @@ var releasedLetters = strings.NewReplacer("ß", "ss", "ẞ", "SS", "æ", "ae", "
 func releasedUnaccent(s string) string {
 	var out strings.Builder
 	plain := false // whether the letter before can lose its marks
-	for _, r := range norm.NFD.String(s) {
-		if unicode.Is(unicode.Mn, r) && plain {
+	for _, r := range unicode15.Normalize(norm.NFD, s) {
+		if unicode15.Is(unicode.Mn, r) && plain {
 			continue
 		}
-		if !unicode.Is(unicode.Mn, r) {
-			plain = unicode.In(r, unicode.Latin, unicode.Greek, unicode.Cyrillic)
+		if !unicode15.Is(unicode.Mn, r) {
+			plain = unicode15.In(r, unicode.Latin, unicode.Greek, unicode.Cyrillic)
 		}
 		out.WriteRune(r)
 	}
-	return releasedLetters.Replace(norm.NFC.String(out.String()))
+	return releasedLetters.Replace(unicode15.Normalize(norm.NFC, out.String()))
 }

@@ -3,10 +3,11 @@ package i18n
 import (
 	"slices"
 	"strings"
-	"unicode"
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // collator computes sort keys by the Unicode Collation Algorithm (UTS #10). It does not change, so goroutines share it.
@@ -42,7 +43,7 @@ func (c *collator) appendElements(out []element, s string) []element {
 		r, size := utf8.DecodeRuneInString(s)
 		elements, found, continues := c.find(s[:size])
 		switch {
-		case c.numeric && unicode.IsDigit(r):
+		case c.numeric && unicode15.IsDigit(r):
 			out, s = c.appendNumber(out, s)
 		case continues:
 			elements, s = c.contraction(s, size, elements)
@@ -50,7 +51,7 @@ func (c *collator) appendElements(out []element, s string) []element {
 		case found:
 			out, s = append(out, elements...), s[size:]
 		case 0xac00 <= r && r <= 0xd7a3: // a Hangul syllable sorts as its letters
-			out, s = c.appendElements(out, norm.NFD.String(s[:size])), s[size:]
+			out, s = c.appendElements(out, unicode15.Normalize(norm.NFD, s[:size])), s[size:]
 		default: // unassigned characters come last, by their code
 			n := uint32(r)
 			out, s = append(out, element{0xfe<<24 | (n/62500+2)<<16 | (n/250%250+2)<<8 | (n%250 + 2), common, common}), s[size:]
@@ -78,7 +79,7 @@ func (c *collator) contraction(s string, n int, best []element) (_ []element, re
 	matched, passed, class := s[:n], "", uint8(0)
 	for i := 0; open && n < len(s) && s[n] >= utf8.RuneSelf && i < maxMarks; i++ {
 		mark := norm.NFD.PropertiesString(s[n:])
-		if mark.CCC() == 0 {
+		if r, _ := utf8.DecodeRuneInString(s[n:]); mark.CCC() == 0 || !unicode15.IsAssigned(r) {
 			break
 		}
 		text := s[n : n+mark.Size()]
@@ -97,7 +98,7 @@ func (c *collator) contraction(s string, n int, best []element) (_ []element, re
 
 // appendNumber appends the digits that s begins with as one number: their count without leading zeros, then each.
 func (c *collator) appendNumber(out []element, s string) (_ []element, rest string) {
-	rest = strings.TrimLeftFunc(s, unicode.IsDigit)
+	rest = strings.TrimLeftFunc(s, unicode15.IsDigit)
 	digits := strings.TrimLeft(strings.Map(asciiDigit, s[:len(s)-len(rest)]), "0")
 	n, lead := uint32(min(len(digits), 250*250*250-1)), uint32(c.root.numeric)<<24
 	out = append(out, element{lead | (n/62500+2)<<16 | (n/250%250+2)<<8 | (n%250 + 2), common, common})
@@ -112,7 +113,7 @@ func (c *collator) appendNumber(out []element, s string) (_ []element, rest stri
 func (c *collator) key(s string) []byte {
 	text := s
 	if c.normalizes {
-		text = norm.NFD.String(s)
+		text = unicode15.Normalize(norm.NFD, s)
 	}
 	var buffer [64]element
 	elements := c.appendElements(buffer[:0], text)

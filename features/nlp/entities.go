@@ -8,6 +8,8 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // entity is a named entity of a text; from and to are bytes of it.
@@ -77,7 +79,7 @@ var knownNames = sync.OnceValue(func() *names {
 	return n
 })
 
-func (n *names) is(label, word string) bool { return n.lists[label][strings.ToLower(word)] }
+func (n *names) is(label, word string) bool { return n.lists[label][unicode15.Lower(word)] }
 
 // entitiesOf finds the named entities of a text, in its order.
 func entitiesOf(text string) []entity {
@@ -111,7 +113,7 @@ func entitiesOf(text string) []entity {
 
 // wordy reports whether what looks like a date is a verb or a name: "may 5" is a date, "mar" and "sun" alone are not.
 func wordy(label, s string) bool {
-	return label == "DATE" && strings.HasPrefix(s, "may ") && !unicode.IsDigit(rune(s[4]))
+	return label == "DATE" && strings.HasPrefix(s, "may ") && !unicode15.IsDigit(rune(s[4]))
 }
 
 // word is a word of a run of capitalized ones.
@@ -130,7 +132,7 @@ func capitalRuns(text string, taken []bool) [][]word {
 	}
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
-		if !unicode.IsLetter(r) || taken[i] {
+		if !unicode15.IsLetter(r) || taken[i] {
 			// Only a blank, an initial's dot and "&" continue a name.
 			after := strings.HasSuffix(text[:i], ".") || r != ' ' && r != '.' && r != '&'
 			short := len(run) > 0 && run[len(run)-1].to-run[len(run)-1].from <= 4
@@ -143,14 +145,14 @@ func capitalRuns(text string, taken []bool) [][]word {
 		j := i
 		for j < len(text) {
 			r, size := utf8.DecodeRuneInString(text[j:])
-			if !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '-' && (r != '\'' && r != '’' || possessive(text[j+size:])) {
+			if !unicode15.IsLetter(r) && !unicode15.IsDigit(r) && r != '-' && (r != '\'' && r != '’' || possessive(text[j+size:])) {
 				break
 			}
 			j += size
 		}
 		w := text[i:j]
 		switch {
-		case unicode.IsUpper(r):
+		case unicode15.Is(unicode.Lu, r):
 			run, links = append(run, word{i, j}), 0
 		case len(run) > 0 && slices.Contains([]string{"of", "de", "la", "van", "von", "der", "den", "da", "di", "du", "del", "the", "for"}, w):
 			run, links = append(run, word{i, j}), links+1
@@ -164,7 +166,7 @@ func capitalRuns(text string, taken []bool) [][]word {
 }
 
 func possessive(rest string) bool {
-	return strings.HasPrefix(rest, "s") && (len(rest) == 1 || !unicode.IsLetter(rune(rest[1])))
+	return strings.HasPrefix(rest, "s") && (len(rest) == 1 || !unicode15.IsLetter(rune(rest[1])))
 }
 
 // name labels a run of capitalized words, or the parts of it that are known.
@@ -202,7 +204,7 @@ func (n *names) name(text string, run []word, add func(label string, from, to in
 			j := n.personEnd(at, i, last)
 			add("PERSON", run[i].from, run[j].to)
 			i = j + 1
-		case n.is("ORG", at(i)) && (len(at(i)) > 3 || at(i) == strings.ToUpper(at(i))):
+		case n.is("ORG", at(i)) && (len(at(i)) > 3 || at(i) == unicode15.Upper(at(i))):
 			add("ORG", run[i].from, run[i].to)
 			i++
 		case n.is("PLACE", at(i)):
@@ -218,7 +220,7 @@ func (n *names) isPerson(at func(int) string, i, last int) bool {
 	if !n.is("GIVEN", at(i)) && !n.is("WORDY", at(i)) {
 		return false
 	}
-	next := i < last && unicode.IsUpper([]rune(at(i + 1))[0]) && !n.is("SUFFIX", at(i+1))
+	next := i < last && unicode15.Is(unicode.Lu, []rune(at(i + 1))[0]) && !n.is("SUFFIX", at(i+1))
 	return next || !n.is("WORDY", at(i)) && !n.is("PLACE", at(i))
 }
 
@@ -227,7 +229,7 @@ func (n *names) personEnd(at func(int) string, i, last int) int {
 	words := 1
 	end := i
 	for j := i + 1; j <= last && words < 4; j++ {
-		if unicode.IsLower([]rune(at(j))[0]) {
+		if unicode15.Is(unicode.Ll, []rune(at(j))[0]) {
 			continue
 		}
 		if n.is("ORG", at(j)) || n.is("SUFFIX", at(j)) {

@@ -3,6 +3,8 @@ package regex
 import (
 	"slices"
 	"unicode"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // IsAlnum reports whether r is a letter or a digit under LC_CTYPE C.UTF-8.
@@ -15,18 +17,18 @@ func isAlpha(r rune) bool {
 	if r < 0x80 {
 		return r|0x20 >= 'a' && r|0x20 <= 'z'
 	}
-	return unicode.In(r, unicode.L, unicode.Nl, unicode.Nd, unicode.Other_Alphabetic, unicode.Other_Lowercase, unicode.Other_Uppercase)
+	return unicode15.In(r, unicode.L, unicode.Nl, unicode.Nd, unicode.Other_Alphabetic, unicode.Other_Lowercase, unicode.Other_Uppercase)
 }
 
 func isWord(r rune) bool { return r == '_' || IsAlnum(r) }
 
 func isSpace(r rune) bool {
 	isNoBreakSpace := r == 0xa0 || r == 0x2007 || r == 0x202f
-	return r >= '\t' && r <= '\r' || unicode.Is(unicode.Z, r) && !isNoBreakSpace
+	return r >= '\t' && r <= '\r' || unicode15.Is(unicode.Z, r) && !isNoBreakSpace
 }
 
 func isPrint(r rune) bool {
-	return unicode.In(r, unicode.L, unicode.M, unicode.N, unicode.P, unicode.S, unicode.Zs, unicode.Cf, unicode.Co)
+	return unicode15.In(r, unicode.L, unicode.M, unicode.N, unicode.P, unicode.S, unicode.Zs, unicode.Cf, unicode.Co)
 }
 
 func isGraph(r rune) bool { return isPrint(r) && !isSpace(r) }
@@ -39,10 +41,10 @@ var namedClasses = map[string]func(rune) bool{
 	"punct":  func(r rune) bool { return isGraph(r) && !IsAlnum(r) },
 	"xdigit": func(r rune) bool { return isDigit(r) || r|0x20 >= 'a' && r|0x20 <= 'f' },
 	"lower": func(r rune) bool {
-		return unicode.ToUpper(r) != r || unicode.In(r, unicode.Ll, unicode.Other_Lowercase)
+		return unicode15.ToUpper(r) != r || unicode15.In(r, unicode.Ll, unicode.Other_Lowercase)
 	},
 	"upper": func(r rune) bool {
-		return unicode.ToLower(r) != r || unicode.In(r, unicode.Lu, unicode.Other_Uppercase)
+		return unicode15.ToLower(r) != r || unicode15.In(r, unicode.Lu, unicode.Other_Uppercase)
 	},
 }
 
@@ -62,9 +64,9 @@ func (s *set) has(r rune) bool {
 // add adds a character, or its lower and upper case instead.
 func (s *set) add(r rune, anyCase bool) {
 	if anyCase {
-		lower := unicode.ToLower(r)
+		lower := unicode15.ToLower(r)
 		s.ranges = append(s.ranges, [2]rune{lower, lower})
-		r = unicode.ToUpper(r)
+		r = unicode15.ToUpper(r)
 	}
 	s.ranges = append(s.ranges, [2]rune{r, r})
 }
@@ -77,7 +79,7 @@ func (s *set) addRange(from, to rune, anyCase bool) {
 	}
 	for _, cased := range unicode.CaseRanges {
 		for r := max(from, rune(cased.Lo)); r <= min(to, rune(cased.Hi)); r++ {
-			for _, other := range [2]rune{unicode.ToLower(r), unicode.ToUpper(r)} {
+			for _, other := range [2]rune{unicode15.ToLower(r), unicode15.ToUpper(r)} {
 				switch last := &s.ranges[len(s.ranges)-1]; {
 				case other >= from && other <= to:
 				case last[1] == other-1:

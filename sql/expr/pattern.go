@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // likeMatch is LIKE: % is any run, _ one character, escape takes the next one as it is (0: none).
@@ -83,7 +84,7 @@ func likeBytes(negated bool) binaryFunc {
 
 func ilike(negated bool) binaryFunc {
 	return func(a, b row.Value) (row.Value, error) {
-		ok, err := likeMatch(strings.ToLower(a.Str()), strings.ToLower(b.Str()), '\\')
+		ok, err := likeMatch(unicode15.Lower(a.Str()), unicode15.Lower(b.Str()), '\\')
 		return row.NewBool(ok != negated), err
 	}
 }

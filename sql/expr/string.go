@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/regex"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 	"github.com/miracledb/miracledb/sql/expr/charset"
 )
 
@@ -315,9 +316,9 @@ func initcap(s string) string {
 		was := inWord
 		inWord = regex.IsAlnum(r)
 		if was {
-			return unicode.ToLower(r)
+			return unicode15.ToLower(r)
 		}
-		return unicode.ToUpper(r)
+		return unicode15.ToUpper(r)
 	}, s)
 }
 
@@ -367,7 +368,7 @@ func normalizeText(args []row.Value) (row.Value, error) {
 	if !ok {
 		return row.Null, errs.SQL(codes.InvalidParameterValue, "invalid normalization form: %s", form)
 	}
-	return row.NewText(f.String(args[0].Str())), nil
+	return row.NewText(unicode15.Normalize(f, args[0].Str())), nil
 }
 
 func bitLength(s string) int64  { return int64(len(s)) * 8 }
@@ -390,8 +391,8 @@ var strs = []def{
 	{"octet_length(bpchar) int4", 0, counts(byteLength)},
 	{"bit_length(text) int4", 0, counts(bitLength)},
 	{"bit_length(bytea) int4", 0, counts(bitLength)},
-	{"lower(text) text", 0, texts(strings.ToLower)},
-	{"upper(text) text", 0, texts(strings.ToUpper)},
+	{"lower(text) text", 0, texts(unicode15.Lower)},
+	{"upper(text) text", 0, texts(unicode15.Upper)},
 	{"initcap(text) text", 0, texts(initcap)},
 	{"reverse(text) text", 0, texts(reverseText)},
 	{"substring(text,int4) text", 0, substring},

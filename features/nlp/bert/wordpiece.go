@@ -6,6 +6,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // Word is a word or a sign of a text.
@@ -32,7 +34,7 @@ func (m *Model) Words(text string) (words []Word) {
 		switch {
 		case unicode.IsSpace(r):
 			end(i, i+size)
-		case unicode.IsPunct(r) || r < utf8.RuneSelf && unicode.IsSymbol(r) || unicode.Is(unicode.Unified_Ideograph, r):
+		case unicode15.Is(unicode.P, r) || r < utf8.RuneSelf && unicode15.Is(unicode.S, r) || unicode15.Is(unicode.Unified_Ideograph, r):
 			end(i, i)
 			end(i+size, i+size)
 		}
@@ -43,10 +45,10 @@ func (m *Model) Words(text string) (words []Word) {
 
 func (m *Model) pieces(word string) (ids []int) {
 	if m.lower {
-		word = norm.NFD.String(strings.ToLower(word))
+		word = unicode15.Normalize(norm.NFD, unicode15.Lower(word))
 	}
 	word = strings.Map(func(r rune) rune {
-		if unicode.In(r, unicode.Cc, unicode.Cf) || r == utf8.RuneError || m.lower && unicode.Is(unicode.Mn, r) {
+		if unicode15.In(r, unicode.Cc, unicode.Cf) || r == utf8.RuneError || m.lower && unicode15.Is(unicode.Mn, r) {
 			return -1
 		}
 		return r

@@ -13,9 +13,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unicode"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // ngrams has a line of language codes, the number of n-grams, the differences of their sorted hashes, the number of languages of each,
@@ -64,7 +65,7 @@ var trained = sync.OnceValue(func() *model {
 const sampleBytes = 2 << 10
 
 func sample(text string) string {
-	return norm.NFC.String(strings.ToValidUTF8(text[:min(len(text), sampleBytes)], ""))
+	return unicode15.Normalize(norm.NFC, strings.ToValidUTF8(text[:min(len(text), sampleBytes)], ""))
 }
 
 // scores returns the score of each language, and the number of letters.
@@ -75,10 +76,10 @@ func (m *model) scores(text string) (scores []int, letters int) {
 		if strings.Contains(chunk, "://") || strings.Contains(chunk, "@") { // an address has no language
 			continue
 		}
-		for word := range strings.FieldsFuncSeq(chunk, func(r rune) bool { return !unicode.IsLetter(r) }) {
-			r := []rune(" " + strings.ToLower(word) + " ")
+		for word := range strings.FieldsFuncSeq(chunk, func(r rune) bool { return !unicode15.IsLetter(r) }) {
+			r := []rune(" " + unicode15.Lower(word) + " ")
 			weight := 2
-			if letters > 0 && word != strings.ToLower(word) { // a name occurs in texts of any language
+			if letters > 0 && word != unicode15.Lower(word) { // a name occurs in texts of any language
 				weight = 1
 			}
 			letters += len(r) - 2

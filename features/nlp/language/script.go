@@ -1,6 +1,10 @@
 package language
 
-import "unicode"
+import (
+	"unicode"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
+)
 
 // scripts are those that identify a language, if they have most of a text's letters. Kana with Han is Japanese.
 var scripts = []struct {
@@ -19,17 +23,17 @@ func byScript(text string) string {
 	letters := 0
 	for _, r := range text {
 		if r < 0x80 {
-			if unicode.IsLetter(r) {
+			if unicode15.IsLetter(r) {
 				letters++
 			}
 			continue
 		}
-		if !unicode.IsLetter(r) {
+		if !unicode15.IsLetter(r) {
 			continue
 		}
 		letters++
 		for i, s := range scripts {
-			if unicode.Is(s.table, r) {
+			if unicode15.Is(s.table, r) {
 				counts[i]++
 				break
 			}

@@ -2,9 +2,9 @@ package jsonrow
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // composite reads an object as a value of a composite type. As in a row, missing fields are NULL and unknown fields are ignored.
@@ -38,7 +38,7 @@ func (d *Decoder) composite(c *column) (row.Value, error) {
 		d.space()
 		i := slices.IndexFunc(fields, func(f row.Field) bool { return f.Name == name })
 		if i < 0 {
-			if i = slices.IndexFunc(fields, func(f row.Field) bool { return f.Name == strings.ToLower(name) }); i >= 0 && !values[i].IsNull() {
+			if i = slices.IndexFunc(fields, func(f row.Field) bool { return f.Name == unicode15.Lower(name) }); i >= 0 && !values[i].IsNull() {
 				i = -1
 			}
 		}

@@ -3,7 +3,6 @@ package jsonrow
 import (
 	"bytes"
 	"encoding/json"
-	"strings"
 	"unicode/utf8"
 	"unsafe"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // Options change how a Decoder fills a row. The zero Options is the default.
@@ -312,7 +312,7 @@ func (d *Decoder) field(expect int) int {
 // folded finds the column of a field with capitals, as PostgreSQL folds an unquoted name: userId is userid. A field with the column's exact
 // name takes precedence, wherever it is in the record.
 func (d *Decoder) folded(name string) int {
-	low := strings.ToLower(name)
+	low := unicode15.Lower(name)
 	if low == name {
 		return noColumn
 	}

@@ -2,9 +2,9 @@ package mapping
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // composite converts a nested record or a map. As in a row, missing fields are NULL and unknown fields are ignored.
@@ -20,7 +20,7 @@ func (m *Mapper) composite(c *column, record datum) (row.Value, error) {
 		i := slices.IndexFunc(fields, func(f row.Field) bool { return f.Name == name })
 		if i < 0 {
 			i = slices.IndexFunc(fields, func(f row.Field) bool {
-				return f.Name == strings.ToLower(name) || written != nil && slices.Contains(written.aliases, f.Name)
+				return f.Name == unicode15.Lower(name) || written != nil && slices.Contains(written.aliases, f.Name)
 			})
 			if i < 0 || !values[i].IsNull() {
 				return nil

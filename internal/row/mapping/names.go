@@ -3,7 +3,8 @@ package mapping
 import (
 	"maps"
 	"slices"
-	"strings"
+
+	"github.com/miracledb/miracledb/internal/unicode15"
 )
 
 // rank says how well a field's name fits a column. Of several fields, the one with the highest rank fills it.
@@ -75,7 +76,7 @@ func (m *Mapper) lookup(name string) binding {
 	if b.rank != rankNone {
 		return b
 	}
-	if low := strings.ToLower(name); low != name {
+	if low := unicode15.Lower(name); low != name {
 		if folded := m.names[low]; folded.rank != rankNone {
 			b.column, b.rank = folded.column, rankFolded
 		}
