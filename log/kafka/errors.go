@@ -3,6 +3,8 @@ package kafka
 import (
 	"context"
 	"errors"
+	"math"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -84,7 +86,14 @@ func message(err error) *string {
 	if err == nil {
 		return nil
 	}
-	text := err.Error()
+	return messageOf(err.Error())
+}
+
+// messageOf cuts a text to what a string of every version can hold. An error may quote a long name or value of the request.
+func messageOf(text string) *string {
+	if len(text) > math.MaxInt16 {
+		text = strings.ToValidUTF8(text[:math.MaxInt16], "")
+	}
 	return &text
 }
 

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -109,6 +110,10 @@ func withDecoding[Q any, P interface {
 		q := P(new(Q))
 		q.SetVersion(r.version)
 		err = q.ReadFrom(r.body)
+		// kmsg reads a compact string of any length, but writes none that Kafka would refuse: no response or record could hold it.
+		if err == nil && len(r.body) > math.MaxInt16 && q.IsFlexible() && q.AppendTo(make([]byte, 0, len(r.body))) == nil {
+			err = errs.New(errs.Invalid, "a string is longer than %d bytes", math.MaxInt16)
+		}
 		s.decodeBudget.release(taken)
 		if err != nil {
 			return nil, errs.New(errs.Invalid, "kafka: decoding API key %d version %d: %w", r.key, r.version, err)

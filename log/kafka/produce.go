@@ -276,15 +276,14 @@ func setProduceError(a *kmsg.ProduceResponseTopicPartition, err error) {
 	}
 	for _, r := range several {
 		e := kmsg.NewProduceResponseTopicPartitionErrorRecord()
-		e.RelativeOffset, e.ErrorMessage = int32(r.Index), &r.Message
+		e.RelativeOffset, e.ErrorMessage = int32(r.Index), messageOf(r.Message)
 		a.ErrorRecords = append(a.ErrorRecords, e)
 	}
 	var expected *log.ExpectationError
 	if errors.As(err, &expected) {
 		for _, u := range expected.Unmet {
-			text := u.String()
 			e := kmsg.NewProduceResponseTopicPartitionErrorRecord()
-			e.RelativeOffset, e.ErrorMessage = int32(u.Record), &text
+			e.RelativeOffset, e.ErrorMessage = int32(u.Record), messageOf(u.String())
 			a.ErrorRecords = append(a.ErrorRecords, e)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -47,7 +48,9 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 		head = append(head, 0)
 	}
 	if a.response != nil {
-		head = a.response.AppendTo(head)
+		if head = a.response.AppendTo(head); head == nil {
+			return errs.New(errs.Invalid, "kafka: version %d of %s cannot hold a string of the response", r.version, kmsg.NameForKey(r.key))
+		}
 	}
 	size := len(head) + a.bytes()
 	binary.BigEndian.PutUint32(head, uint32(size-4))
