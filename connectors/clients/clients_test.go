@@ -81,7 +81,7 @@ func installTypeScript(t *testing.T) (project string) {
 	packed, _ := filepath.Glob(filepath.Join(source, "*.tgz"))
 	fixture.MustSucceed(t, os.WriteFile(filepath.Join(project, "package.json"), []byte(`{"type": "module"}`), 0o644))
 	run(t, project, "npm", "install", "--offline", "--no-audit", "--legacy-peer-deps", packed[0])
-	for _, name := range []string{"ws", "react", "react-dom", "@types", ".bin"} {
+	for _, name := range []string{"react", "react-dom", "@types", ".bin"} {
 		fixture.MustSucceed(t, os.Symlink(filepath.Join(tools, "node_modules", name), filepath.Join(project, "node_modules", name)))
 	}
 	run(t, ".", "cp", "-r", "testdata/.", "typescript/example/index.html", "typescript/example/orders.tsx", project)

@@ -55,7 +55,7 @@ func TestGeneratedFiles(t *testing.T) {
 	run(t, dir, filepath.Join(modules, "node_modules/.bin/openapi-typescript"), "api.json", "--immutable", "--export-type", "--output", "api.ts")
 	python := testenv.PythonVenv(t, testenv.PythonGenerator...)
 	run(t, dir, python, "-m", "datamodel_code_generator", "--input", "api.json", "--input-file-type", "openapi", "--output", "api.py",
-		"--output-model-type", "typing.TypedDict", "--target-python-version", "3.11", "--no-use-closed-typed-dict", "--disable-future-imports",
+		"--output-model-type", "typing.TypedDict", "--target-python-version", "3.14", "--no-use-closed-typed-dict", "--disable-future-imports",
 		"--formatters", "builtin", "--custom-file-header", "# "+generated)
 	for file, source := range map[string]string{
 		"typescript/src/api.ts":    filepath.Join(dir, "api.ts"),

@@ -2,11 +2,10 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from '@miracledb/client'
-import Socket from 'ws'
 
 const [token, url] = process.argv.slice(2)
 let sockets = 0
-class WebSocket extends Socket {
+globalThis.WebSocket = class extends WebSocket {
   constructor(...args) {
     super(...args)
     sockets++
@@ -15,11 +14,11 @@ class WebSocket extends Socket {
 const until = async (holds) => {
   for (const began = Date.now(); !holds(); await sleep(10)) assert.ok(Date.now() - began < 30_000, String(holds))
 }
-const db = new Client({ url, token, WebSocket })
+const db = new Client({ url, token })
 await db.query("CREATE TABLE js (account text, id text, amount int) WITH (append_only, key = 'account', event_id = 'id')")
 
 const severities = []
-const warned = new Client({ url, token, WebSocket, onNotice: ({ severity }) => severities.push(severity) })
+const warned = new Client({ url, token, onNotice: ({ severity }) => severities.push(severity) })
 await warned.query('DROP TABLE IF EXISTS absent')
 await assert.rejects(warned.query("DO $$BEGIN RAISE WARNING 'look'; RAISE 'stop'; END$$"), { code: 'P0001' })
 assert.deepEqual(severities, ['NOTICE', 'WARNING'])
@@ -72,7 +71,7 @@ await until(() => state.status === 'live' && state.rows[0]?.share === 3)
 db.close()
 
 const renewed = Date.now() + 1000
-const late = new Client({ url, token: () => (Date.now() < renewed ? 'expired' : token), WebSocket })
+const late = new Client({ url, token: () => (Date.now() < renewed ? 'expired' : token) })
 late.subscribe('SELECT 1 AS n', [], (next) => (state = next))
 assert.equal((await late.follow(query, ['a']).next()).value.row.revision, 1)
 await until(() => state.rows[0]?.n === 1)

@@ -2,11 +2,10 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from '@miracledb/client'
-import WebSocket from 'ws'
 import { interrupt } from './steps.mjs'
 
 const [token, ...url] = process.argv.slice(2)
-const db = new Client({ url, token: async () => token, WebSocket })
+const db = new Client({ url, token: async () => token })
 let top, sum
 const shown = () => `${top?.rows.map((r) => r.n)} ${sum?.rows[0]?.sum}`
 const states = [' null', '10,9 19', '11,10 30', '12,11 42']
@@ -29,10 +28,10 @@ await until(states[3])
 const failure = (client, sql) => new Promise((done) => client.subscribe(sql, [], ({ status, error }) => status === 'failed' && done(error.code)))
 await assert.rejects(db.query('SELECT nope'), { code: '42703' })
 assert.equal(await failure(db, 'SELECT 1 / (n - 9) FROM js'), '22012')
-assert.equal(await failure(new Client({ url, token: 'wrong', WebSocket }), 'SELECT 1'), '28P01')
+assert.equal(await failure(new Client({ url, token: 'wrong' }), 'SELECT 1'), '28P01')
 assert.equal(await failure(db, 'SELECT 1' + ' '.repeat(300_000)), '54000')
 assert.equal(top.status, 'live')
-assert.equal(await failure(new Client({ url, token: () => undefined, WebSocket }), 'SELECT 1'), '28000')
+assert.equal(await failure(new Client({ url, token: () => undefined }), 'SELECT 1'), '28000')
 assert.deepEqual(await db.query('SELECT length($1::bytea), $2::float8::text AS f', [Buffer.from('ab'), NaN]), [{ length: 2, f: 'NaN' }])
 const close = "SELECT DISTINCT to_jsonb(9007199254740983 + n) FROM js WHERE n < 11"
 assert.equal(await new Promise((done) => db.subscribe(close, [], ({ rows }) => done(rows.length))), 2)

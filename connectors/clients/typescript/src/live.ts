@@ -108,7 +108,6 @@ export class Connection {
   }
 
   subscribe(query: string, params: readonly unknown[], listener: (state: Live) => void): () => void {
-    if (!this.socketClass()) throw new TypeError('this platform has no WebSocket: pass that of the package "ws" as the option WebSocket')
     if (new Blob([stringify([query, params])]).size > maxRequestBytes) {
       queueMicrotask(() => listener({ ...loading, status: 'failed', error: new MiracleError('the query with its parameters exceeds 255 KiB', '54000') }))
       return () => {}
@@ -172,10 +171,6 @@ export class Connection {
     this.disconnect()
   }
 
-  private socketClass(): Server['options']['WebSocket'] {
-    return this.server.options.WebSocket ?? globalThis.WebSocket
-  }
-
   private remove(id: string): void {
     this.subscriptions.delete(id)
     if (this.subscriptions.size) queueMicrotask(() => this.publish())
@@ -212,7 +207,7 @@ export class Connection {
       if (attempt !== this.attempt) return
       this.credential = token
       const protocols = token ? ['miracledb.v1', `bearer.${token}`] : ['miracledb.v1']
-      this.socket = new (this.socketClass()!)(this.url.replace(/^http/, 'ws') + '/v1/subscribe', protocols) as WebSocket
+      this.socket = new WebSocket(this.url.replace(/^http/, 'ws') + '/v1/subscribe', protocols)
     } catch (error) {
       return attempt === this.attempt ? this.reconnect(new MiracleError(String(error))) : undefined
     }

@@ -5,8 +5,6 @@ export interface Options {
   url: string | readonly string[]
   /** A token or a JWT. A function is called for each request and connection, so it can renew the token. Without a token, a browser sends its login's cookie. */
   token?: string | (() => string | Promise<string>)
-  /** The WebSocket class, where the platform has none: before Node.js 22, that of the package "ws". */
-  WebSocket?: new (url: string, protocols: string[]) => unknown
   /** Replaces JSON.parse for the server's answers, for example to keep all digits of the numbers in json columns. */
   parse?: (text: string) => unknown
   /** Gets each warning and notice of a query or an append. By default, warnings go to console.warn. */
@@ -86,9 +84,9 @@ export const longestPauseMs = 3000
 
 type Problem = components['schemas']['Problem']
 
-/** Returns a key that no other request has. It need not be secret, and Node.js 18 has no global crypto. */
+/** Returns a key that no other request has. Pages without HTTPS lack crypto.randomUUID. */
 function newKey(): string {
-  return [Date.now(), Math.random(), Math.random()].map((n) => n.toString(36)).join('-')
+  return crypto.getRandomValues(new Uint32Array(4)).join('-')
 }
 
 /** The HTTP side of a client. */

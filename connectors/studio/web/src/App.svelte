@@ -113,7 +113,7 @@
 {#if stranger}
   <SignIn ondone={() => location.reload()} />
 {:else if introduced}
-<div class="app" class:drawer class:past={past.at}>
+<div class={['app', { drawer, past: past.at }]}>
   <header>
     <button class="plain menu" aria-label="Tables and queries" aria-expanded={drawer} onclick={() => (drawer = !drawer)}>☰</button>
     <a class="brand" href="{root}/">MiracleDB</a>
@@ -128,7 +128,7 @@
     {#if !reached}
       <span class="warn" role="status">The server is unreachable. Retrying…</span>
     {:else if schema.rate >= 0}
-      <span class="num rate" title="Records written to streams"><span class="dot" class:still={schema.rate < 0.5}></span> {count(schema.rate)} events/s</span>
+      <span class="num rate" title="Records written to streams"><span class={['dot', { still: schema.rate < 0.5 }]}></span> {count(schema.rate)} events/s</span>
     {/if}
     <button class="plain small" aria-label="Light or dark" title="Light or dark" onclick={theme}>◐</button>
     <button class="plain small" aria-label="Keys" title="Keys" onclick={() => (keysShown = true)}>?</button>
@@ -162,7 +162,7 @@
   <footer>
     {#if health.now}
       {#each health.now.doors ?? [] as d (d.name)}
-        {#if d.name !== 'HTTP'}<span class="listener"><span class="dot" class:still={!reached}></span> {d.name} {d.address}</span>{/if}
+        {#if d.name !== 'HTTP'}<span class="listener"><span class={['dot', { still: !reached }]}></span> {d.name} {d.address}</span>{/if}
       {/each}
       <span class="grow"></span>
       {#if health.now.alarms?.length}<a class="warn" href="{root}/health">{health.now.alarms[0].message}</a>{/if}

@@ -47,12 +47,12 @@
           <rect width={n.width} height={n.height} rx="6" />
           <text x="12" y="20" class="title">{signs[n.kind ?? ''] ? signs[n.kind!] + ' ' : ''}{n.title}</text>
           {#each n.lines ?? [] as l, i (i)}
-            <text x="12" y={38 + i * 18} class="small" class:warning={l.startsWith('⚠')}>{measure?.(n.id)[i] ?? (l.length > 64 ? l.slice(0, 63) + '…' : l)}</text>
+            <text x="12" y={38 + i * 18} class={['small', { warning: l.startsWith('⚠') }]}>{measure?.(n.id)[i] ?? (l.length > 64 ? l.slice(0, 63) + '…' : l)}</text>
           {/each}
           {#if n.fields}
             <line x1="0" x2={n.width} y1="30" y2="30" />
             {#each n.fields as f, i (f.name)}
-              <text x="12" y={47 + i * 18} class:key={f.key}>{f.name}</text>
+              <text x="12" y={47 + i * 18} class={{ key: f.key }}>{f.name}</text>
               <text x={n.width - 12} y={47 + i * 18} text-anchor="end" class="small">{f.type}</text>
             {/each}
           {/if}

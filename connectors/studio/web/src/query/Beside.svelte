@@ -30,7 +30,7 @@
   </dl>
   <h3>Columns</h3>
   <dl>
-    {#each (r.columns ?? []).slice(0, 60) as c (c.name)}<dt class="column" class:key={c.key}>{c.name}</dt><dd class="dim">{c.type}</dd>{/each}
+    {#each (r.columns ?? []).slice(0, 60) as c (c.name)}<dt class={['column', { key: c.key }]}>{c.name}</dt><dd class="dim">{c.type}</dd>{/each}
   </dl>
 </aside>
 

@@ -116,7 +116,7 @@
         {#each bars as b, i (i)}
           <li>
             <span class="cut name" title={b.name}>{b.name}</span>
-            <span class="room"><span class="bar" class:minus={(b.value ?? 0) < 0} style:left="{b.left * 100}%" style:width="{b.width * 100}%"></span></span>
+            <span class="room"><span class={['bar', { minus: (b.value ?? 0) < 0 }]} style:left="{b.left * 100}%" style:width="{b.width * 100}%"></span></span>
             <span class="num value">{b.shown}</span>
           </li>
         {/each}

@@ -52,6 +52,11 @@
   let key = $state<string[]>([])
   let abort = new AbortController()
 
+  /** setKey keeps the key in the order of the columns. */
+  function setKey(column: string, on: boolean): void {
+    key = found!.columns.map((c) => c.name).filter((n) => (n === column ? on : key.includes(n)))
+  }
+
   /** ask sends the file, in place of a request that is under way. */
   async function ask(dry: boolean): Promise<Reading | undefined> {
     abort.abort()
@@ -116,8 +121,7 @@
 </script>
 
 <label
-  class="drop"
-  class:over
+  class={['drop', { over }]}
   ondragover={(e) => (e.preventDefault(), (over = true))}
   ondragleave={() => (over = false)}
   ondrop={(e) => (e.preventDefault(), (over = false), take(e.dataTransfer?.files[0]))}
@@ -158,7 +162,7 @@
               <div>
                 <b class="cut" title={c.name}>{c.name}</b>
                 <input bind:value={types[c.name]} list="types" placeholder={c.type} size="14" aria-label="Type of {c.name}" onchange={preview} />
-                <label><input type="checkbox" bind:group={key} value={c.name} aria-label="{c.name} is in the key" onchange={preview} /> key</label>
+                <label><input type="checkbox" bind:checked={() => key.includes(c.name), (on) => setKey(c.name, on)} aria-label="{c.name} is in the key" onchange={preview} /> key</label>
               </div>
             {/each}
             <datalist id="types">{#each usualTypes as t (t)}<option value={t}></option>{/each}</datalist>
@@ -176,7 +180,7 @@
       <div class="row">
         <span class="dim" role="status">
           {#if busy}{busy}{:else if past.at}Nothing can be written while the past is shown.{:else if found && !fault}
-            {@const { unit, header, imported, refused, empty } = found.lines}
+            {const { unit, header, imported, refused, empty } = $derived(found.lines)}
             {plural(found.rows, 'row')}. Of the file's {unit}s: {header} header, {number(imported)} imported, {number(refused)} refused, {number(empty)} empty.
           {/if}
         </span>

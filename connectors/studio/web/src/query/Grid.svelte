@@ -187,8 +187,8 @@
   <div class="head" role="row" aria-rowindex="1" style:width="{width}px">
     <div class="cells" style:grid-template-columns={template} style:margin-left="{edges[visible.a]}px">
       {#each columns.slice(visible.a, visible.b) as c, i (visible.a + i)}
-        {@const order = controls?.sorted?.column !== c.name ? undefined : controls.sorted.descending ? 'descending' : 'ascending'}
-        <div role="columnheader" aria-colindex={visible.a + i + 1} aria-sort={order} class:n={isNumeric(c.type)} title="{c.name} {c.type}">
+        {const order = $derived(controls?.sorted?.column !== c.name ? undefined : controls.sorted.descending ? 'descending' : 'ascending')}
+        <div role="columnheader" aria-colindex={visible.a + i + 1} aria-sort={order} class={{ n: isNumeric(c.type) }} title="{c.name} {c.type}">
           {#if controls}<button class="plain name sort" title="Sort by {c.name}" onclick={() => controls.sort(c.name)} onkeydown={(e) => e.stopPropagation()}
               >{c.name}{order && (order === 'ascending' ? ' ↑' : ' ↓')}</button
             >{:else}<span class="name">{c.name}</span>{/if}<small>{c.type}</small><span
@@ -203,11 +203,11 @@
   <div class="space" style:height="{drawn}px" style:width="{width}px">
     <div style:transform="translate({edges[visible.a]}px, {shift}px)">
       {#each { length: to - from } as _, i (from + i)}
-        {@const r = from + i}
+        {const r = $derived(from + i)}
         <div class={['cells row', changed?.has(r) && flash]} role="row" aria-rowindex={r + 2} style:grid-template-columns={template}>
           {#each { length: visible.b - visible.a } as _, j (visible.a + j)}
-            {@const c = visible.a + j}
-            {@const value = rows[r][c]}
+            {const c = $derived(visible.a + j)}
+            {const value = $derived(rows[r][c])}
             <!-- svelte-ignore a11y_click_events_have_key_events -->
             <div
               id="cell-{r}-{c}"
@@ -215,9 +215,7 @@
               tabindex="-1"
               aria-colindex={c + 1}
               aria-selected={inside(r, c)}
-              class:n={isNumeric(columns[c].type)}
-              class:null={value === null}
-              class:at={r === at.row && c === at.column}
+              class={{ n: isNumeric(columns[c].type), null: value === null, at: r === at.row && c === at.column }}
               onpointerdown={(e) => press(e, r, c)}
               ondblclick={enter}
             >
@@ -243,7 +241,7 @@
       <span class="grow"></span>
       <button autofocus onclick={(e) => (navigator.clipboard.writeText(opened === null ? '' : text(opened)), e.currentTarget.closest('dialog')!.close())}>Copy</button>
     </header>
-    <pre class:null={opened === null}>{opened === null ? 'null' : pretty(opened)}</pre>
+    <pre class={{ null: opened === null }}>{opened === null ? 'null' : pretty(opened)}</pre>
   </dialog>
 {/if}
 

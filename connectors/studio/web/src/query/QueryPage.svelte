@@ -174,7 +174,7 @@
 <div class="query" style:grid-template-rows="34px {height}px 38px minmax(0, 1fr)">
   <div class="tabs" role="tablist" aria-label="Queries">
     {#each tabs.all as tab (tab.id)}
-      <div class="tab" class:on={tab.id === tabs.current.id}>
+      <div class={['tab', { on: tab.id === tabs.current.id }]}>
         <button
           class="plain"
           role="tab"
@@ -212,7 +212,7 @@
     <div class="handle" onpointerdown={drag}></div>
   </div>
   {#if !run && schema.loaded && !schema.relations.length}<Beginnings />{:else}
-    <div class="split" class:beside>
+    <div class={['split', { beside }]}>
       <Results {run} {drawn} bind:shown />
       {#if beside}<Beside relation={beside} />{/if}
     </div>

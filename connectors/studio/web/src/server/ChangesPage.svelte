@@ -30,8 +30,8 @@
 </script>
 
 {#snippet status(state: string)}
-  {@const failed = state === 'error' || state === 'failing'}
-  <span class:bad={failed}><span class="dot" class:down={failed} class:still={!failed && state !== 'streaming' && state !== 'copying'}></span> {state}</span>
+  {const failed = $derived(state === 'error' || state === 'failing')}
+  <span class={{ bad: failed }}><span class={['dot', { down: failed, still: !failed && state !== 'streaming' && state !== 'copying' }]}></span> {state}</span>
 {/snippet}
 
 <section>
@@ -55,7 +55,7 @@
               {#each s.tables as t (t.schema + '.' + t.name)}
                 <tr>
                   <td><a href={path('relations', t.schema, t.name)}>{t.schema === 'public' ? t.name : `${t.schema}.${t.name}`}</a></td>
-                  <td class:bad={t.differs}>{t.differs ? 'may differ from the source' : t.state}</td>
+                  <td class={{ bad: t.differs }}>{t.differs ? 'may differ from the source' : t.state}</td>
                   <td class="num right">{count(t.copied)}</td>
                   <td class="dim">{t.differs ? t.alarm : t.left ? `about ${count(t.left)} left` : ''}</td>
                 </tr>

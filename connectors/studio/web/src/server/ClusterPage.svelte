@@ -35,7 +35,7 @@
         <p>This is what it reported last. The HTTP addresses below lead to the same page on the other members.</p>
       </div>
     {/if}
-    <div class:outdated={fault}>
+    <div class={{ outdated: fault }}>
       <h1>{s.leader ? `Member ${s.leader} leads` : 'No leader'} <span class="dim">in term {s.term}</span></h1>
       <div class="scrolls">
         <table aria-label="Members">
@@ -44,11 +44,11 @@
           </thead>
           <tbody>
             {#each s.members as m (m.id)}
-              <tr class:leads={m.id === s.leader}>
+              <tr class={{ leads: m.id === s.leader }}>
                 <td class="num">{m.id} {#if m.id === s.self}<span class="dim">(this node)</span>{/if}</td>
                 <td>{m.role}</td>
-                <td class:bad={!m.reachable}><span class="dot" class:down={!m.reachable}></span> {m.reachable ? 'up' : 'down'}</td>
-                <td class="num lag" class:dim={lag(m) === 'unknown'}>{lag(m)}</td>
+                <td class={{ bad: !m.reachable }}><span class={['dot', { down: !m.reachable }]}></span> {m.reachable ? 'up' : 'down'}</td>
+                <td class={['num lag', { dim: lag(m) === 'unknown' }]}>{lag(m)}</td>
                 <td class="num">{m.position}</td>
                 <td class="mono">{m.addresses.postgresql}</td>
                 <td class="mono">{m.addresses.kafka ?? m.addresses.kafka_tls}</td>

@@ -62,7 +62,7 @@
             <tr>
               <td>{g.group}</td>
               <td class="num">{g.members}</td>
-              <td class="num" class:warn={g.lag > 0 && !g.members}>{count(g.lag)} records</td>
+              <td class={['num', { warn: g.lag > 0 && !g.members }]}>{count(g.lag)} records</td>
               <td>
                 {#each g.topics ?? [] as t (t.topic)}<a href={path('streams', t.topic)}>{t.topic}</a> <span class="dim num">(lag {count(t.lag)})</span>{' '}{/each}
               </td>

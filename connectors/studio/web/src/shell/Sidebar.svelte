@@ -72,14 +72,14 @@
   </div>
   <div class="list" bind:this={list}>
     <div class="pages">
-      {#each pages as p (p.path)}<a class="entry" class:on={p.path === page} aria-current={p.path === page ? 'page' : undefined} href="{root}/{p.path}">{p.title}</a>{/each}
+      {#each pages as p (p.path)}<a class={['entry', { on: p.path === page }]} aria-current={p.path === page ? 'page' : undefined} href="{root}/{p.path}">{p.title}</a>{/each}
     </div>
     {#each found as g (g.title)}
       {#if g.relations.length}
         <h2>{g.title}</h2>
         {#each g.relations.slice(0, most) as r (r.schema + '.' + r.name)}
-          {@const on = route.parts[1] === r.schema && route.parts[2] === r.name}
-          <a class="entry" class:on aria-current={on ? 'page' : undefined} href={path('relations', r.schema, r.name)} title={r.comment ?? r.name}>
+          {const on = $derived(route.parts[1] === r.schema && route.parts[2] === r.name)}
+          <a class={['entry', { on }]} aria-current={on ? 'page' : undefined} href={path('relations', r.schema, r.name)} title={r.comment ?? r.name}>
             <i aria-hidden="true">{g.sign}</i>
             <span class="cut">{r.schema === 'public' ? r.name : r.schema + '.' + r.name}</span>
             {#if r.stopped}<small class="bad" title={r.stopped}>error</small>
@@ -103,7 +103,7 @@
       <h2>History</h2>
       {#each ran as e (e.id)}
         <button class="plain entry" onclick={() => open(e.sql)} title={e.sql}>
-          <i aria-hidden="true" class:bad={e.error}>{e.error ? '!' : '↺'}</i><span class="cut">{e.sql.slice(0, 200).replace(/\s+/g, ' ')}</span>
+          <i aria-hidden="true" class={{ bad: e.error }}>{e.error ? '!' : '↺'}</i><span class="cut">{e.sql.slice(0, 200).replace(/\s+/g, ' ')}</span>
         </button>
       {/each}
     {/if}
