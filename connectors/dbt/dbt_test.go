@@ -28,7 +28,7 @@ func newProject(t *testing.T, name string) *project {
 	if !testenv.Conformance() {
 		t.Skip("in the long suite: MIRACLEDB_CONFORMANCE=1")
 	}
-	program := filepath.Join(filepath.Dir(testenv.PythonVenv(t, "dbt-core==1.9.4", "dbt-postgres==1.9.0")), "dbt")
+	program := filepath.Join(filepath.Dir(testenv.PythonVenv(t, "dbt-core==1.11.17", "dbt-postgres==1.11.0")), "dbt")
 	s, macros := nodetest.Start(t), t.TempDir()
 	p := &project{t: t, c: s.Connect(t), program: program, dir: t.TempDir()}
 	for dir, from := range map[string]string{p.dir: filepath.Join("testdata", name), macros: "."} {

@@ -85,7 +85,7 @@ func TestTextModelMissingOrBroken(t *testing.T) {
 
 // download returns the folder of a model from Hugging Face.
 func download(t *testing.T, name string) string {
-	out, err := exec.CommandContext(t.Context(), testenv.PythonVenv(t, "huggingface_hub==2.8.0"), "-c", `import sys, huggingface_hub
+	out, err := exec.CommandContext(t.Context(), testenv.PythonVenv(t, "huggingface_hub==2.10.0"), "-c", `import sys, huggingface_hub
 print(huggingface_hub.snapshot_download(sys.argv[1], allow_patterns=["config.json", "tokenizer_config.json", "vocab.txt", "model.safetensors"]))`, name).Output()
 	testenv.Need(t, "the model "+name, err)
 	return strings.TrimSpace(string(out))

@@ -6,8 +6,10 @@ import (
 	"encoding/hex"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -15,7 +17,7 @@ import (
 // The versions of Apache Kafka whose clients and tools tests run: the newest, and the last that still runs with ZooKeeper
 // and on Java 8, which many have stayed with.
 const (
-	KafkaVersion    = "4.3.1"
+	KafkaVersion    = "4.4.0"
 	KafkaOldVersion = "3.9.1"
 )
 
@@ -30,7 +32,7 @@ func Kcat(t testing.TB) string {
 // Java returns the path of the java launcher.
 func Java(t testing.TB) string {
 	t.Helper()
-	path, err := look("java", "default-jdk-headless")
+	path, err := look("java", "JDK 25")
 	Need(t, "java", err)
 	return path
 }
@@ -38,7 +40,7 @@ func Java(t testing.TB) string {
 // Javac returns the path of the Java compiler.
 func Javac(t testing.TB) string {
 	t.Helper()
-	path, err := look("javac", "default-jdk-headless")
+	path, err := look("javac", "JDK 25")
 	Need(t, "javac", err)
 	return path
 }
@@ -60,14 +62,14 @@ func KafkaJarsOf(t testing.TB, version string) string {
 // InstallKafka installs what KafkaJarsOf gives.
 func InstallKafka(version string) (classpath string, err error) {
 	return installJars("kafka-"+version, "org.apache.kafka:kafka_2.13:"+version, "org.apache.kafka:kafka-tools:"+version,
-		"org.apache.logging.log4j:log4j-slf4j-impl:2.25.4")
+		"org.apache.logging.log4j:log4j-slf4j-impl:2.26.1")
 }
 
 // KafkaApplications returns a class path with Kafka Streams, Kafka Connect with its file connectors, and MirrorMaker 2 of
 // KafkaVersion, from Maven Central. Only conformance tests ask for it.
 func KafkaApplications(t testing.TB) string {
 	t.Helper()
-	artifacts := []string{"org.apache.logging.log4j:log4j-slf4j-impl:2.25.4"}
+	artifacts := []string{"org.apache.logging.log4j:log4j-slf4j-impl:2.26.1"}
 	for _, a := range []string{"kafka-streams", "connect-runtime", "connect-json", "connect-file", "connect-mirror"} {
 		artifacts = append(artifacts, "org.apache.kafka:"+a+":"+KafkaVersion)
 	}
@@ -77,7 +79,7 @@ func KafkaApplications(t testing.TB) string {
 }
 
 // DebeziumVersion is the version of the connector that Debezium installs.
-const DebeziumVersion = "3.7.1.Final"
+const DebeziumVersion = "3.8.0.Final"
 
 // Debezium returns a class path with Debezium's PostgreSQL connector, from Maven Central. Only conformance tests ask for it.
 func Debezium(t testing.TB) string {
@@ -88,7 +90,7 @@ func Debezium(t testing.TB) string {
 }
 
 // PgjdbcVersion is the version of PostgreSQL's JDBC driver that Pgjdbc installs.
-const PgjdbcVersion = "42.7.14"
+const PgjdbcVersion = "42.7.15"
 
 // Pgjdbc returns a class path with PostgreSQL's JDBC driver, from Maven Central.
 func Pgjdbc(t testing.TB) string {
@@ -106,8 +108,8 @@ func InstallPgjdbc() (classpath string, err error) {
 // DebeziumConsumers returns a class path with Kafka Connect's JsonConverter, Debezium's transformations and Flink's JSON formats.
 func DebeziumConsumers(t testing.TB) string {
 	t.Helper()
-	classpath, err := installJars("debezium-consumers-1", "org.apache.kafka:connect-json:3.9.1", "org.apache.kafka:connect-transforms:3.9.1",
-		"io.debezium:debezium-core:3.1.3.Final", "org.apache.flink:flink-json:2.3.0", "org.apache.flink:flink-table-common:2.3.0")
+	classpath, err := installJars("debezium-consumers-"+DebeziumVersion, "org.apache.kafka:connect-json:"+KafkaVersion, "org.apache.kafka:connect-transforms:"+KafkaVersion,
+		"io.debezium:debezium-connect-plugins:"+DebeziumVersion, "org.apache.flink:flink-json:"+FlinkVersion, "org.apache.flink:flink-table-common:"+FlinkVersion)
 	Need(t, "Kafka Connect, Debezium and Flink", err)
 	return classpath
 }
@@ -115,7 +117,7 @@ func DebeziumConsumers(t testing.TB) string {
 // installJars returns a class path with artifacts ("group:artifact:version") and all that they need.
 func installJars(name string, artifacts ...string) (classpath string, err error) {
 	dir, err := component(name, func(ctx context.Context, dir string) error {
-		mvn, err := look("mvn", "maven")
+		mvn, err := look("mvn", "Maven 3.10")
 		if err != nil {
 			return err
 		}
@@ -138,7 +140,7 @@ const pomHead = `<project xmlns="http://maven.apache.org/POM/4.0.0">
 <dependencies>
 `
 
-// PythonVenv returns the python of a virtual environment that has the named packages ("confluent-kafka==2.16.1"): pin them.
+// PythonVenv returns the python of a virtual environment that has the named packages ("confluent-kafka==2.16.2"): pin them.
 func PythonVenv(t testing.TB, packages ...string) string {
 	t.Helper()
 	python, err := InstallPython(packages...)
@@ -146,17 +148,26 @@ func PythonVenv(t testing.TB, packages ...string) string {
 	return python
 }
 
+// interpreter is the program that python3 stands for in the working directory. In the cache, pyenv would not find .python-version.
+var interpreter = sync.OnceValues(func() (string, error) {
+	path, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
+	if err != nil {
+		return "", fmt.Errorf("python3 of the version in .python-version: %w", err)
+	}
+	return string(path), nil
+})
+
 // InstallPython installs what PythonVenv gives.
 func InstallPython(packages ...string) (python string, err error) {
-	sum := sha256.Sum256([]byte(strings.Join(packages, "\n")))
+	python3, err := interpreter()
+	if err != nil {
+		return "", err
+	}
+	sum := sha256.Sum256([]byte(python3 + "\n" + strings.Join(packages, "\n")))
 	dir, err := component("python-"+hex.EncodeToString(sum[:6]), func(ctx context.Context, dir string) error {
-		python3, err := look("python3", "python3-venv")
-		if err != nil {
-			return err
-		}
 		venv := filepath.Join(dir, "venv")
 		if err := run(ctx, dir, python3, "-m", "venv", venv); err != nil {
-			return fmt.Errorf("%w (apt-get install python3-venv)", err)
+			return err
 		}
 		pip := append([]string{"-m", "pip", "install", "-q", "--disable-pip-version-check"}, packages...)
 		return run(ctx, dir, filepath.Join(venv, "bin", "python"), pip...)
@@ -168,27 +179,27 @@ func InstallPython(packages ...string) (python string, err error) {
 var PythonDuckDB = []string{"duckdb==1.5.6"}
 
 // PythonSQL is the Python PostgreSQL clients of the client matrix.
-var PythonSQL = []string{"sqlalchemy==2.0.36", "psycopg[binary]==3.2.3", "asyncpg==0.30.0"}
+var PythonSQL = []string{"sqlalchemy==2.1.11", "psycopg[binary]==3.3.11", "asyncpg==0.32.0"}
 
 // PythonLint is the linter and the type checker of Python code, with the packages that the Python client needs and is built with.
-var PythonLint = []string{"ruff==0.14.8", "mypy==1.19.1", "websockets==17.4", "flit_core==4.2.0"}
+var PythonLint = []string{"ruff==0.17.9", "mypy==2.5.0", "websockets==17.4", "flit_core==4.2.0"}
 
-// PythonGenerator and TypeScriptGenerator write the clients' types from the OpenAPI document.
+// PythonGenerator and TypeScriptGenerator write the clients' types from the OpenAPI document. openapi-typescript accepts only TypeScript 5.
 var (
-	PythonGenerator     = []string{"datamodel-code-generator==0.117.0"}
+	PythonGenerator     = []string{"datamodel-code-generator==0.119.0"}
 	TypeScriptGenerator = []string{"openapi-typescript@7.13.0", "typescript@5.9.3"}
 )
 
 // PythonKafka is the Python Kafka clients of the client matrix.
-var PythonKafka = []string{"confluent-kafka==2.16.1", "kafka-python==3.0.12", "lz4", "zstandard", "python-snappy"}
+var PythonKafka = []string{"confluent-kafka==2.16.2", "kafka-python==3.0.13", "lz4==4.4.5", "zstandard==0.26.0", "python-snappy==0.7.3"}
 
 // PythonRegistry is the Python clients of the schema registry: Confluent's, with all its serializers.
-var PythonRegistry = []string{"confluent-kafka[schemaregistry,avro,json,protobuf]==2.16.1"}
+var PythonRegistry = []string{"confluent-kafka[schemaregistry,avro,json,protobuf]==2.16.2"}
 
-// NodeModules returns node and a directory whose node_modules has the named npm packages ("mermaid@11.12.0"): pin them.
+// NodeModules returns node and a directory whose node_modules has the named npm packages ("mermaid@13.0.0"): pin them.
 func NodeModules(t testing.TB, packages ...string) (node, dir string) {
 	t.Helper()
-	node, err := look("node", "nodejs")
+	node, err := look("node", "Node.js 26")
 	Need(t, "Node.js", err)
 	dir, err = InstallNode(packages...)
 	Need(t, "Node.js with "+strings.Join(packages, ", "), err)
@@ -198,7 +209,7 @@ func NodeModules(t testing.TB, packages ...string) (node, dir string) {
 // NodeProject returns node and a directory whose node_modules has what a project's package-lock.json names.
 func NodeProject(t testing.TB, project string) (node, dir string) {
 	t.Helper()
-	node, err := look("node", "nodejs")
+	node, err := look("node", "Node.js 26")
 	Need(t, "Node.js", err)
 	dir, err = InstallNodeProject(project)
 	Need(t, "the npm packages of "+project, err)
@@ -217,7 +228,7 @@ func InstallNodeProject(project string) (dir string, err error) {
 	}
 	sum := sha256.Sum256(lock)
 	return component("node-project-"+hex.EncodeToString(sum[:6]), func(ctx context.Context, dir string) error {
-		npm, err := look("npm", "npm")
+		npm, err := look("npm", "Node.js 26")
 		if err != nil {
 			return err
 		}
@@ -248,13 +259,13 @@ func Chromium(t testing.TB) string {
 }
 
 // Playwright drives a browser that is there; it brings none.
-var Playwright = []string{"playwright-core@1.64.1"}
+var Playwright = []string{"playwright-core@1.66.1"}
 
 // InstallNode installs what NodeModules gives.
 func InstallNode(packages ...string) (dir string, err error) {
 	sum := sha256.Sum256([]byte(strings.Join(packages, "\n")))
 	return component("node-"+hex.EncodeToString(sum[:6]), func(ctx context.Context, dir string) error {
-		npm, err := look("npm", "npm")
+		npm, err := look("npm", "Node.js 26")
 		if err != nil {
 			return err
 		}
@@ -265,11 +276,11 @@ func InstallNode(packages ...string) (dir string, err error) {
 	})
 }
 
-// Mermaid is Mermaid's parser with the DOM that it asks for; the newest that run on Debian 12's Node.js.
-var Mermaid = []string{"mermaid@11.12.0", "jsdom@26.1.0"}
+// Mermaid is Mermaid's parser with the DOM that it asks for.
+var Mermaid = []string{"mermaid@13.0.0", "jsdom@31.3.0"}
 
-// WebLint is ESLint and the type checker for TypeScript and Svelte.
-var WebLint = []string{"eslint@10.17.0", "@eslint/js@10.0.1", "typescript-eslint@8.77.0", "eslint-plugin-svelte@3.24.1", "typescript@5.9.3", "svelte@5.61.1", "svelte-check@4.8.1"}
+// WebLint is ESLint and the type checker for TypeScript and Svelte. typescript-eslint does not accept TypeScript 7.
+var WebLint = []string{"eslint@10.17.0", "@eslint/js@10.0.1", "typescript-eslint@8.80.0", "eslint-plugin-svelte@3.24.1", "typescript@6.0.3", "svelte@5.66.0", "svelte-check@4.8.2"}
 
 // KafkaJS is kafkajs with the codecs that it has not itself. None is compiled here; lz4js is not one of them because its
 // frames have dependent blocks, which Java's clients do not read.

@@ -3,8 +3,8 @@
 //
 // What can be installed without root is installed on first use into one cache directory ($MIRACLEDB_TEST_CACHE, else
 // miracledb-test in the user's cache directory) and found there afterwards; `go run ./internal/testenv/install` fills it
-// ahead of time. What needs the system's package manager (postgresql-15, kcat, a JDK with Maven, python3-venv, Node.js
-// with npm) is only looked for: .ci/run installs it.
+// ahead of time. The toolchains of CONTRIBUTING.md, and what needs the system's package manager (postgresql-15, kcat), are
+// only looked for. .ci/run installs the latter.
 //
 // A missing component skips the test with the reason and the way to get it. Where CI=true it fails the test
 // instead, so that a green run has really run it. `go test -short` never installs.

@@ -43,7 +43,7 @@ func javaOptions(java, classpath string) ([]string, error) {
 
 // InstallKafkaClasses creates the archive of javaOptions.
 func InstallKafkaClasses() error {
-	java, err1 := look("java", "default-jdk-headless")
+	java, err1 := look("java", "JDK 25")
 	jars, err2 := InstallKafka(KafkaVersion)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
@@ -57,7 +57,7 @@ var sampleRuns = []string{
 	"org.apache.kafka.tools.TopicCommand --create --topic t",
 	"org.apache.kafka.tools.ProducerPerformance --topic t --num-records 1 --record-size 1 --throughput -1 --transactional-id t",
 	"org.apache.kafka.tools.consumer.ConsoleConsumer --topic t --from-beginning --max-messages 1 --group g",
-	"kafka.admin.ConfigCommand --alter --topic t --add-config retention.ms=1",
+	"org.apache.kafka.tools.ConfigCommand --alter --topic t --add-config retention.ms=1",
 }
 
 // classID follows each name in the lists of newer JVMs. The numbers of two lists would collide.

@@ -125,11 +125,11 @@ func tail(b []byte, n int) []byte {
 
 var errAbsent = errors.New("absent")
 
-// look finds a program, with the Debian package to install when it is absent.
-func look(program, debianPackage string) (string, error) {
+// look finds a program, with the package to install when it is absent.
+func look(program, pkg string) (string, error) {
 	path, err := exec.LookPath(program)
 	if err != nil {
-		return "", fmt.Errorf("%s %w: apt-get install %s", program, errAbsent, debianPackage)
+		return "", fmt.Errorf("%s %w: install %s", program, errAbsent, pkg)
 	}
 	return path, nil
 }

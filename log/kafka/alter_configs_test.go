@@ -132,7 +132,7 @@ func TestJavaConfigs(t *testing.T) {
 	}
 	tool := func(args ...string) string {
 		t.Helper()
-		return strings.Join(java(t, nil, "kafka.admin.ConfigCommand", append([]string{"--bootstrap-server", address, "--entity-type", "topics", "--entity-name", "t"}, args...)...), "\n")
+		return strings.Join(java(t, nil, "org.apache.kafka.tools.ConfigCommand", append([]string{"--bootstrap-server", address, "--entity-type", "topics", "--entity-name", "t"}, args...)...), "\n")
 	}
 	tool("--alter", "--add-config", "cleanup.policy=[compact,delete],retention.bytes=1000")
 	tool("--alter", "--delete-config", "segment.ms")

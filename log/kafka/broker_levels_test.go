@@ -111,14 +111,14 @@ func TestBrokerSettingsOfAnEarlierRelease(t *testing.T) {
 
 // Kafka 3's tool reads a broker's settings and replaces them all, while that of Kafka 4 changes single settings.
 func TestJavaBrokerConfigs(t *testing.T) {
-	for _, version := range []string{testenv.KafkaOldVersion, testenv.KafkaVersion} {
+	for version, class := range map[string]string{testenv.KafkaOldVersion: "kafka.admin.ConfigCommand", testenv.KafkaVersion: configCommand} {
 		t.Run(version, func(t *testing.T) {
 			jars := testenv.KafkaJarsOf(t, version)
 			l, catalog := newLog(t)
 			address := serve(t, l, catalog)
 			tool := func(args string) string {
 				t.Helper()
-				command := strings.Fields("kafka.admin.ConfigCommand --entity-type brokers --bootstrap-server " + address + " " + args)
+				command := strings.Fields(class + " --entity-type brokers --bootstrap-server " + address + " " + args)
 				return strings.Join(run(t, nil, testenv.Java(t), testenv.JavaArgs(t, jars, command...)...), "\n")
 			}
 			p := dial(t, address)

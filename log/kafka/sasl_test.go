@@ -357,7 +357,7 @@ func TestScramCredentialFaults(t *testing.T) {
 }
 
 // configCommand is kafka-configs.sh.
-const configCommand = "kafka.admin.ConfigCommand"
+const configCommand = "org.apache.kafka.tools.ConfigCommand"
 
 // fails runs a program that must not succeed, and gives what it says.
 func fails(t *testing.T, program string, args ...string) string {

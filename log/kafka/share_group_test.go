@@ -183,7 +183,7 @@ func TestShareTools(t *testing.T) {
 	}
 	franzClient("franz").produce(t, address, "none", "orders")
 	configs := func(args ...string) string {
-		return strings.Join(java(t, nil, "kafka.admin.ConfigCommand", append([]string{"--bootstrap-server", address, "--entity-type", "groups", "--entity-name", "g"}, args...)...), "\n")
+		return strings.Join(java(t, nil, "org.apache.kafka.tools.ConfigCommand", append([]string{"--bootstrap-server", address, "--entity-type", "groups", "--entity-name", "g"}, args...)...), "\n")
 	}
 	if out := configs("--alter", "--add-config", "share.auto.offset.reset=earliest,share.record.lock.duration.ms=20000"); !strings.Contains(out, "Completed") {
 		t.Error(out)

@@ -39,7 +39,7 @@ func startFlink(ctx context.Context, jars, dir string, options ...string) (_ *fl
 		if err != nil {
 			return nil, err
 		}
-		jars = filepath.Join(cache, "miracledb-test", "flink-rocksdb-"+flinkVersion, "lib", "*")
+		jars = filepath.Join(cache, "miracledb-test", "flink-sql-"+flinkVersion, "lib", "*")
 	}
 	if found, _ := filepath.Glob(filepath.Join(filepath.Dir(jars), "flink-table-*.jar")); len(found) == 0 {
 		return nil, errs.New(errs.Unavailable, "Apache Flink %s, the peer, is not in %s", flinkVersion, jars).
@@ -51,7 +51,7 @@ func startFlink(ctx context.Context, jars, dir string, options ...string) (_ *fl
 		return nil, err
 	}
 	if out, err := exec.CommandContext(ctx, "javac", "-proc:none", "-cp", jars, source).CombinedOutput(); err != nil {
-		return nil, errs.New(errs.Unavailable, "compiling Flink's program: %w %s", err, out).WithHint("It needs a JDK 17 or later.")
+		return nil, errs.New(errs.Unavailable, "compiling Flink's program: %w %s", err, out).WithHint("It needs JDK 25.")
 	}
 	f := &flink{cmd: exec.CommandContext(ctx, "java", append(options, "-XX:+UseParallelGC", "-Djava.io.tmpdir="+dir, "-cp", dir+":"+jars,
 		"FlinkPeer", dir, strconv.Itoa(runtime.NumCPU()))...)}

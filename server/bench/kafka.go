@@ -19,7 +19,7 @@ import (
 )
 
 // kafkaVersion is the version of Apache Kafka that is the log's peer.
-const kafkaVersion = "4.3.1"
+const kafkaVersion = "4.4.0"
 
 // kafka is a broker of Apache Kafka, also a KRaft controller, in a process and a directory of its own, with the settings of
 // its own start script: 1 GiB of heap, G1, and no fsync by default.

@@ -29,18 +29,18 @@ const psycopg = "psycopg[binary,pool]==3.3.11"
 
 var programs = []program{
 	{name: "pgbench", sample: true},
-	{name: "django", python: []string{"django==5.2.9", "psycopg[binary]==3.2.3"}, sample: true},
-	{name: "alembic", python: []string{"sqlalchemy==2.0.36", "alembic==1.14.0", "psycopg[binary]==3.2.3"}},
-	{name: "dbt", python: []string{"dbt-core==1.9.4", "dbt-postgres==1.9.0"}},
+	{name: "django", python: []string{"django==6.1.4", psycopg}, sample: true},
+	{name: "alembic", python: []string{"sqlalchemy==2.1.11", "alembic==1.21.0", psycopg}},
+	{name: "dbt", python: []string{"dbt-core==1.11.17", "dbt-postgres==1.11.0"}},
 	{name: "pg_dump"},
 	{name: "pg_dump_routines"},
-	{name: "graphile-worker", node: []string{"graphile-worker@0.16.6"}},
-	{name: "procrastinate", python: []string{"procrastinate==3.10.0", psycopg}},
-	{name: "pgqueuer", python: []string{"pgqueuer==1.6.0", psycopg}},
+	{name: "graphile-worker", node: []string{"graphile-worker@0.18.1"}},
+	{name: "procrastinate", python: []string{"procrastinate==3.12.0", psycopg}},
+	{name: "pgqueuer", python: []string{"pgqueuer==2.5.0", psycopg}},
 	{name: "river", module: true},
 	{name: "dbos", python: []string{"dbos==3.9.0", psycopg}},
-	{name: "eventsourcing", python: []string{"eventsourcing==9.5.6", psycopg}},
-	{name: "langgraph", python: []string{"langgraph-checkpoint-postgres==3.2.0", psycopg}},
+	{name: "eventsourcing", python: []string{"eventsourcing==9.5.11", psycopg}},
+	{name: "langgraph", python: []string{"langgraph-checkpoint-postgres==3.3.1", psycopg}},
 }
 
 func TestMain(m *testing.M) { nodetest.Main(m) }
