@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"regexp"
@@ -171,46 +172,47 @@ func openJSON(t *text, o *Options) (*objects, error) {
 func (s *objects) scanObjects(field func(n int64, name string, value json.RawMessage) error, end func(n int64) error) error {
 	in := &unfenced{in: s.text.open()}
 	defer func() { s.fences = in.fences }()
-	d := json.NewDecoder(in)
+	d := jsontext.NewDecoder(in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	if s.array {
-		if _, err := d.Token(); err != nil {
+		if _, err := d.ReadToken(); err != nil {
 			return newJSONError(1, in.line, err)
 		}
 	}
 	for n := int64(1); ; n++ {
-		if s.array && !d.More() {
-			if _, err := d.Token(); err != nil {
+		if s.array && d.PeekKind() == ']' {
+			if _, err := d.ReadToken(); err != nil {
 				return newJSONError(n, in.line, err)
 			}
-			if _, err := d.Token(); err != io.EOF {
+			if _, err := d.ReadToken(); err != io.EOF {
 				return invalid("", "line %d has text after the array's end", in.line)
 			}
 			return nil
 		}
-		t, err := d.Token()
+		t, err := d.ReadToken()
 		if err == io.EOF && !s.array {
 			return nil
 		}
 		if err != nil {
 			return newJSONError(n, in.line, err)
 		}
-		if t != json.Delim('{') {
+		if t.Kind() != '{' {
 			return invalid("A table is made of objects: their fields are its columns.", "value %d is not an object", n)
 		}
-		for d.More() {
-			name, err := d.Token()
+		for d.PeekKind() != '}' {
+			token, err := d.ReadToken()
 			if err != nil {
 				return newJSONError(n, in.line, err)
 			}
-			var value json.RawMessage
-			if err := d.Decode(&value); err != nil {
+			name := token.String()
+			value, err := d.ReadValue()
+			if err != nil {
 				return newJSONError(n, in.line, err)
 			}
-			if err := field(n, name.(string), value); err != nil {
+			if err := field(n, name, value.Clone()); err != nil {
 				return err
 			}
 		}
-		if _, err := d.Token(); err != nil {
+		if _, err := d.ReadToken(); err != nil {
 			return newJSONError(n, in.line, err)
 		}
 		if err := end(n); err != nil {
@@ -222,6 +224,9 @@ func (s *objects) scanObjects(field func(n int64, name string, value json.RawMes
 func newJSONError(n, line int64, err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		return invalid("The file may be truncated.", "the file ends within object %d", n)
+	}
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		err = syntax.Err
 	}
 	return invalid("", "invalid JSON in object %d, line %d: %v", n, line, err)
 }

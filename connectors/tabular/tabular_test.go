@@ -179,6 +179,8 @@ func TestRefused(t *testing.T) {
 		"PAR1aaaa":                            "the Parquet file cannot be read",
 		"\x00\x01\x02\x00\x00\x05":            "the file is not a table in a known format",
 		`{"a":1}{"a":`:                        "the file ends within object 2",
+		`{"a":1}{"a":1`:                       "the file ends within object 2",
+		`[{"a":1}`:                            "the file ends within object 2",
 		`[1,2]`:                               "value 1 is not an object",
 		"a,b\n\"x,1\ny,2\n":                   "a quote in line 2 does not end",
 		strings.Repeat("x,", 1700) + "x\n1\n": "the file has 1701 columns",
