@@ -5,6 +5,7 @@ import (
 	"compress/flate"
 	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"runtime"
 	"strings"
 	"testing"
@@ -132,6 +133,14 @@ func TestFragments(t *testing.T) {
 	}
 	if !errs.Is(err, errs.Unsupported) {
 		t.Errorf("frames without borders: %v", err)
+	}
+}
+
+// Views store the result, but compress/flate does not promise the same bytes in each release of Go.
+func TestDeflatedResultIsUnchanged(t *testing.T) {
+	out, _, err := deidentify(deflated(t, phantoms[0]), options{secret: "secret"}, nil)
+	if sum := crc32.ChecksumIEEE(out); err != nil || sum != 0x2fbe00d3 {
+		t.Errorf("the checksum is %#x (%v): stored results need an upgrade step", sum, err)
 	}
 }
 
