@@ -188,7 +188,7 @@ func TestCommandsFollowersAndFaults(t *testing.T) {
 	t.Run("TypeScript", func(t *testing.T) {
 		project := installTypeScript(t)
 		run(t, project, "ls", "node_modules/@miracledb/client/README.md", "node_modules/@miracledb/client/LICENSE")
-		run(t, project, "node_modules/.bin/tsc", "--strict", "--noEmit", "--skipLibCheck", "--target", "es2022", "--moduleResolution", "node10", "--jsx", "react-jsx", "orders.tsx", "bank.ts")
+		run(t, project, "node_modules/.bin/tsc", "--strict", "--noEmit", "--skipLibCheck", "--target", "es2022", "--moduleResolution", "bundler", "--jsx", "react-jsx", "orders.tsx", "bank.ts")
 		run(t, project, "node", "ledger.mjs", created.Token, url)
 	})
 	t.Run("Python", func(t *testing.T) {
