@@ -2,7 +2,7 @@
 'use strict';
 const zlib = require('node:zlib');
 
-const pinned = '48.0'; // Node 26 has it
+const pinned = '48.0'; // Node 20.20 has it
 if (process.versions.cldr !== pinned) throw new Error(`this Node has CLDR ${process.versions.cldr}, not ${pinned}`);
 
 const letters = [...'abcdefghijklmnopqrstuvwxyz'];
