@@ -57,6 +57,8 @@ type History struct {
 	// such values. Untimed is set if some rows may have expired without being counted in Newest.
 	Newest  newestTimes `json:"newest,omitzero"`
 	Untimed bool        `json:"untimed,omitempty"`
+	// Rewritten is the Position of the last Store.Replace. A flush may save the new rows before that tick is complete.
+	Rewritten delta.Position `json:"rewritten,omitzero"`
 }
 
 // hasUnknownTimes reports whether rows may have expired whose timestamps and dates are missing from Newest.
@@ -149,28 +151,20 @@ type appendsFile struct {
 // its sequence number and that of the previous run, run.skip, and the number of rows.
 const appendsHeader = "MDBA\x01\x00\x00\x00"
 
-// writeAppends writes the file that says which append brought each row of a flush's new segment.
-func (s *Store) writeAppends(j *flushJob) error {
+// writeAppends writes the file that says which append brought each row of a new segment.
+func (s *Store) writeAppends(g *segment, runs []run) error {
 	// First starts above every real Position, so that the loop can lower it to the minimum.
-	g, file := j.segment, &appendsFile{First: delta.Position{Epoch: math.MaxUint32}}
+	file := &appendsFile{First: delta.Position{Epoch: math.MaxUint32}}
 	b, last := []byte(appendsHeader), uint64(0)
-	for i := range j.sources {
-		c := &j.sources[i]
-		runs, err := s.runsOf(c)
-		if err != nil {
-			return err
+	for _, r := range runs {
+		b = binary.AppendVarint(binary.AppendUvarint(b, uint64(r.at.Epoch)), int64(r.at.Sequence-last))
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows))
+		last = r.at.Sequence
+		if r.at.Less(file.First) {
+			file.First = r.at
 		}
-		// The new segment omits the dead rows, so liveRuns cuts them out of the runs.
-		for _, r := range liveRuns(runs, c.dead) {
-			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(r.at.Epoch)), int64(r.at.Sequence-last))
-			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(r.skip)), uint64(r.rows))
-			last = r.at.Sequence
-			if r.at.Less(file.First) {
-				file.First = r.at
-			}
-			file.Moved = file.Moved || r.at.Less(file.Last)
-			file.Last = maxPosition(file.Last, r.at)
-		}
+		file.Moved = file.Moved || r.at.Less(file.Last)
+		file.Last = maxPosition(file.Last, r.at)
 	}
 	f, err := createChecksumWriter(s.fs, g.appendsPath)
 	if err != nil {

@@ -390,6 +390,7 @@ func (s *Store) drop(r *relation) {
 	for _, g := range r.segments {
 		s.apply.garbage = append(s.apply.garbage, &g.refCount)
 	}
+	s.apply.garbage = append(s.apply.garbage, r.replaced...)
 	if d := r.saved.Deleted; d != nil {
 		s.apply.garbage = append(s.apply.garbage, s.obsoleteFile(s.deletedPath(r.id, d.Number)))
 	}

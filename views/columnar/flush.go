@@ -8,6 +8,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -151,7 +152,11 @@ func (s *Store) freeze(all bool) (jobs []*flushJob, m *manifest, old []*refCount
 			if err != nil {
 				return nil, nil, nil, err
 			}
-			m.Relations = append(m.Relations, manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.savedPosition(r.id), Schemas: [][]manifestField{b}, History: r.savedHistory(),
+			history := r.savedHistory()
+			if history != nil {
+				history.Rewritten = delta.Position{}
+			}
+			m.Relations = append(m.Relations, manifestRelation{ID: r.id, Keyed: r.keyed, Position: s.savedPosition(r.id), Schemas: [][]manifestField{b}, History: history,
 				Derived: r.emptyDerived()})
 		}
 	}
@@ -413,6 +418,7 @@ func (s *Store) Retired() uint64 { return s.retired.Load() }
 // were deleted, replaced or expired during the flush are marked dead in the new segment.
 func (s *Store) installRelation(j *flushJob) (old []*refCount) {
 	r := j.r
+	old, r.replaced = r.replaced, nil
 	if d := r.saved.Deleted; d != nil {
 		old = append(old, s.obsoleteFile(s.deletedPath(r.id, d.Number)))
 	}

@@ -58,7 +58,15 @@ func (s *Store) writeSegment(j *flushJob) error {
 	}
 	g.verified.Store(true)
 	if !j.r.keyed {
-		return s.writeAppends(j)
+		var live []run
+		for i := range j.sources {
+			runs, err := s.runsOf(&j.sources[i])
+			if err != nil {
+				return err
+			}
+			live = append(live, liveRuns(runs, j.sources[i].dead)...)
+		}
+		return s.writeAppends(g, live)
 	}
 	if f, err = createChecksumWriter(s.fs, g.keyPath); err != nil {
 		return fileError("create", g.keyPath, err)

@@ -114,8 +114,9 @@ type relation struct {
 	schema *arrow.Schema
 
 	segments    []*segmentState
-	frozen      []*tail // the earlier tails, which take no more rows and wait for a flush to finish, oldest first
-	tail        *tail   // the newest rows, in memory; nil until the first row after a flush
+	frozen      []*tail     // the earlier tails, which take no more rows and wait for a flush to finish, oldest first
+	tail        *tail       // the newest rows, in memory; nil until the first row after a flush
+	replaced    []*refCount // the segments from before Store.Replace, which the manifest names until the relation is flushed
 	backlog     backlog
 	locator     locator
 	pendingDead []keyHash // keys that markDeadInSegments has yet to look for in the segments

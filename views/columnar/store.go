@@ -119,8 +119,9 @@ type Store struct {
 		durable        delta.Position // the manifest's Position, which also applies to the relations that the manifest does not list
 		nextFile       uint64
 		relations      map[delta.RelationID]*relation
-		garbage        []*refCount // files that the newest manifest names, and the next one will not
-		memory         int64       // the bytes of unflushed rows in all relations
+		rewrites       map[uint64]*Rewrite // by the tokens of Rewrite.Offer
+		garbage        []*refCount         // files that the newest manifest names, and the next one will not
+		memory         int64               // the bytes of unflushed rows in all relations
 		hold           func(delta.RelationID) (delta.Position, bool)
 		failed         error
 		flushErr       error // the error of the last flush, or nil
@@ -167,6 +168,7 @@ func Open(opts Options) (*Store, error) {
 	s := &Store{opts: opts, fs: opts.FS, dir: opts.FS.PathJoin(opts.Dir, "segments"), flushTicker: time.NewTicker(opts.FlushEvery), flushRequests: make(chan struct{}, 1)}
 	s.apply.relations = map[delta.RelationID]*relation{}
 	s.apply.changed, s.apply.due, s.apply.unfinished = relationSet{}, relationSet{}, relationSet{}
+	s.apply.rewrites = map[uint64]*Rewrite{}
 	s.apply.droppedFrom = map[delta.RelationID]delta.Position{}
 	for _, dir := range []string{opts.Dir, s.dir, opts.TailDir} {
 		if err := vfs.MakeDir(s.fs, dir); err != nil {
@@ -232,9 +234,7 @@ func (s *Store) load(m *manifest, files []string) error {
 		if mr.Position.Less(a.position) {
 			a.position = mr.Position
 		}
-		if a.consistentFrom.Less(mr.Position) {
-			a.consistentFrom = mr.Position
-		}
+		a.consistentFrom = maxPosition(a.consistentFrom, maxPosition(mr.Position, r.history.Rewritten))
 	}
 	for _, name := range files {
 		if !named[name] {
@@ -480,6 +480,7 @@ func (s *Store) closeSegments() {
 		for _, t := range r.tails() {
 			t.release()
 		}
+		s.apply.garbage = append(s.apply.garbage, r.replaced...)
 	}
 	for _, c := range s.apply.garbage {
 		c.release()
