@@ -2,6 +2,7 @@ package record
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -97,4 +98,16 @@ func stable(ctx context.Context, l log.Log, p log.Partition, from, end int64) (i
 		first = min(first, at)
 	}
 	return first, nil
+}
+
+// IsFromSQL reports whether the append with the sequence of at is a SQL commit. The append may be from an earlier epoch than at. One that is
+// no longer in the log's history counts as a producer's.
+func IsFromSQL(ctx context.Context, l log.Log, at log.Position) (bool, error) {
+	for epoch := at.Epoch; epoch > 0; epoch-- {
+		entries, err := l.ReadFrom(ctx, log.Position{Epoch: epoch, Sequence: at.Sequence - 1}, 1)
+		if !errors.Is(err, log.ErrHistoryRemoved) {
+			return err == nil && entries[0].Txn != 0, err
+		}
+	}
+	return false, nil
 }

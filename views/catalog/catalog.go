@@ -133,6 +133,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	}
 	s.position = p
 	c.dateAccess(old, s, r, p)
+	c.noteRestatement(old, s, r, p)
 	c.noteTopicPast(s, r)
 	if r.Prune != nil {
 		c.mu.history.prune(r.Prune)

@@ -21,6 +21,9 @@ type Dates struct {
 	OwnedSince log.Position
 	// NarrowedAt is the first Position at which it has had fewer columns than its records, or zero.
 	NarrowedAt log.Position
+	// RestatedAt is the Position of a stream's last Restatement. DroppedNames are the names that its dropped columns have had.
+	RestatedAt   log.Position
+	DroppedNames []string
 	// Moves are its latest changes of schema, oldest first.
 	Moves []Move
 }
@@ -50,7 +53,7 @@ func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
 	switch {
 	case r.Routine != nil:
 		r.Routine.Since = at
-		if before := old.Routine(r.ID); before != nil && (r.Dropped || !r.Routine.computesAlike(before)) {
+		if before := old.Routine(r.ID); before != nil && (r.Dropped || !before.SameBehavior(r.Routine) || before.OwnerID() != r.Routine.OwnerID()) {
 			s.refiltered = at
 		}
 	case r.Dropped:
@@ -87,13 +90,6 @@ func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
 	}
 }
 
-// computesAlike reports whether two versions of a routine differ in no more than notes and grants.
-func (r *Routine) computesAlike(other *Routine) bool {
-	a, b := *r, *other
-	a.Since, a.RoutineNotes, a.ACL = b.Since, b.RoutineNotes, b.ACL
-	return reflect.DeepEqual(a, b)
-}
-
 // dateAccess sets the dates of a new definition from those of the definition before it, which is empty for a new relation.
 func (r *Relation) dateAccess(before *Relation, at log.Position) {
 	r.date(&before.Access, ClassRelation, Select, at)
@@ -107,6 +103,9 @@ func (r *Relation) dateAccess(before *Relation, at log.Position) {
 	}
 
 	r.Dates = before.Dates
+	if r.Kind == Stream {
+		r.DroppedNames = r.AppendDroppedNames(r.DroppedNames, before)
+	}
 	if before.ID != 0 && !r.filtersAlike(before) {
 		r.FilteredSince = at
 	}

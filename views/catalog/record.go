@@ -35,6 +35,8 @@ type Record struct {
 	Prune *Prune `json:"prune,omitempty"`
 	// StoppedAfter is set if Relation replaces a materialized view that has stopped. That view has taken no input after this Position.
 	StoppedAfter log.Position `json:"stopped_after,omitzero"`
+	// Restatement is set if Relation is a stream whose stored events change.
+	Restatement *Restatement `json:"restatement,omitempty"`
 	// Dropped says that the object ID is dropped.
 	Dropped bool             `json:"dropped,omitempty"`
 	ID      delta.RelationID `json:"id"`

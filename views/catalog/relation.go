@@ -65,6 +65,8 @@ type Column struct {
 	Owns []delta.RelationID `json:"owns,omitempty"`
 	// ACL are the grants on the column alone.
 	ACL ACL `json:"acl,omitzero"`
+	// Converted is set for a column of a stream whose stored values differ from the fields of their records, by the choice of ALTER COLUMN.
+	Converted bool `json:"converted,omitempty"`
 	// Partial is set for a column of a downsampling view whose partial aggregate is stored, so that a coarser view can merge it.
 	Partial *Partial `json:"partial,omitempty"`
 }
@@ -272,6 +274,8 @@ type Relation struct {
 	// Generation counts the events that require the rows to be computed again although Query is the same: repairs, and changes elsewhere,
 	// such as the rename of an enum label that the view shows as text.
 	Generation uint64 `json:"generation,omitempty"`
+	// Reprocessed counts the generations of a materialized view that began without its earlier rows, even if those were history.
+	Reprocessed uint64 `json:"reprocessed,omitempty"`
 	// Enums are the enums that the relation's types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
 	// Temporal is set for a materialized view that joins events with a table as it was when they arrived, or that reads late rows.
