@@ -43,7 +43,9 @@ func (m *Mapper) Text(value []byte) (_ Record, err error) {
 	copy(m.values, m.defaults)
 	for _, i := range m.lines.columns {
 		if !m.schema.Columns[i].Dropped {
-			m.values[i], err = m.Bytes(i, value)
+			if !m.isUnwanted(i) {
+				m.values[i], err = m.Bytes(i, value)
+			}
 			break
 		}
 	}
@@ -67,7 +69,7 @@ func (m *Mapper) CSV(value []byte) (Record, error) {
 	}
 	for n, field := range fields[:min(len(fields), len(l.columns))] {
 		switch i := l.columns[n]; {
-		case m.schema.Columns[i].Dropped:
+		case m.schema.Columns[i].Dropped || m.isUnwanted(i):
 		case field == "" && !quoted(reader, value, n):
 			m.values[i] = row.Null
 		default:

@@ -28,6 +28,8 @@ type Record struct {
 type Mapper struct {
 	// Lenient reads a field that does not fit its column as NULL.
 	Lenient bool
+	// Unwanted, unless it is nil, says for each column that its value does not matter, so that no field fails to fit it.
+	Unwanted []bool
 
 	schema  *row.Schema
 	columns []column
@@ -253,7 +255,13 @@ func (m *Mapper) single(d datum) (Record, error) {
 	return Record{Row: m.values}, nil
 }
 
+func (m *Mapper) isUnwanted(column int) bool { return m.Unwanted != nil && m.Unwanted[column] }
+
 func (m *Mapper) set(i int, d *datum) (err error) {
+	if m.isUnwanted(i) {
+		m.values[i] = row.Null
+		return nil
+	}
 	if m.values[i], err = m.convert(&m.columns[i], d); err != nil && m.Lenient {
 		m.values[i] = row.Null
 	} else if err != nil {
