@@ -44,6 +44,8 @@ type Session interface {
 	// Table locks a relation for writing, and checks that its definition is current.
 	Table(rel *catalog.Relation) (*write.Table, error)
 	Commit(ctx context.Context) error
+	// EventCondition checks a condition over the events of a stream, and returns its stored text.
+	EventCondition(stream *catalog.Relation, text string) (string, error)
 	// EachOf runs a query.
 	EachOf(ctx context.Context, query string, fn func(row.Row) error) error
 
@@ -90,6 +92,8 @@ var functions = map[string]Function{
 	"erase_key":      (*Procedures).eraseKey,
 	"erasure_status": (*Procedures).erasureStatus,
 	"erasures":       (*Procedures).erasures,
+	"remove_events":  (*Procedures).removeEvents,
+	"reprocess":      (*Procedures).reprocess,
 	"check_relation": func(p *Procedures, args []row.Value) (row.Value, error) {
 		return p.checkRelation(delta.RelationID(args[0].Int()), false)
 	},
@@ -114,8 +118,10 @@ var functions = map[string]Function{
 func Find(name string) Function { return functions[name] }
 
 // jsonList returns a list as a jsonb array.
-func jsonList[T any](list []T) (row.Value, error) {
-	text, err := json.Marshal(append([]T{}, list...))
+func jsonList[T any](list []T) (row.Value, error) { return jsonOf(append([]T{}, list...)) }
+
+func jsonOf(value any) (row.Value, error) {
+	text, err := json.Marshal(value)
 	if err != nil {
 		return row.Null, err
 	}

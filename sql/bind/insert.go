@@ -44,11 +44,11 @@ func (a *analyzer) writable(rv *pg.RangeVar, verb writeVerb) (*catalog.Relation,
 	case catalog.Table:
 		return r, nil
 	case catalog.Stream:
-		if verb == inserting || verb == copying {
+		if verb == inserting || verb == copying || verb == truncating {
 			return r, nil
 		}
 		return nil, errs.SQL(codes.FeatureNotSupported, "cannot %s stream %q", [...]string{"insert into", "update", "delete from", "truncate", "copy to"}[verb], r.Name).
-			WithHint("A stream is append-only.")
+			WithHint("A stream is append-only. Its owner can remove bad events with remove_events().")
 	case catalog.View:
 		if verb == updating || verb == inserting || verb == deleting {
 			return a.writtenView(r, verb)

@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -27,7 +28,7 @@ func (n *Need) Raise(other Need) {
 
 // functionLevels has the level that introduced each function and operator that the previous release lacks. No older member can be in the
 // cluster. A test fails for a new one that is missing here.
-var functionLevels = map[string]int{}
+var functionLevels = map[string]int{"remove_events": log.LevelExact, "reprocess": log.LevelExact}
 
 // typeLevels is the same for types. A new overload of an earlier function has an argument of such a type.
 var typeLevels = map[row.OID]int{}

@@ -85,6 +85,11 @@ func (m Migration) alignInputs(view *catalog.Relation) (widened, nullable *catal
 			continue
 		}
 		columns := slices.Clone(was.Columns)
+		for i := range columns { // A view that reads a converted column of a stream has got another Generation, and is not judged.
+			if was.Kind == catalog.Stream && !columns[i].Type.Same(is.Columns[i].Type) {
+				columns[i].Type, columns[i].Collation, columns[i].Before = is.Columns[i].Type, is.Columns[i].Collation, nil
+			}
+		}
 		for i := len(columns); i < len(is.Columns); i++ {
 			columns = append(columns, catalog.Column{Name: "\x00" + strconv.Itoa(i), Type: is.Columns[i].Type, Hidden: true, Dropped: true})
 		}

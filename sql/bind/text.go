@@ -65,6 +65,9 @@ func Stored(text string, enums catalog.Enums) (*Binder, *pg.Node, error) {
 	return &Binder{a}, list[0].Tree.GetSelectStmt().TargetList[0].GetResTarget().Val, nil
 }
 
+// NewBinder returns a Binder for the parts of a statement that is not run itself.
+func NewBinder(st *parse.Statement, o Options) *Binder { return &Binder{newAnalyzer(st, o)} }
+
 // Default is the checked default of a column, nil for none.
 func Default(r *catalog.Relation, column int) (expr.Expr, error) {
 	return (&analyzer{}).defaultOf(r, &r.Columns[column])

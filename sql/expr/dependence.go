@@ -32,7 +32,8 @@ func NullWith(e Expr, isNull func(Expr) bool) bool {
 var (
 	sessionNames = strings.Fields(`acldefault aclexplode col_description currval lastval nextval obj_description row_security_active session_user set_config setval
 		create_restore_point shobj_description txid_current verify_view verify_subscription resync_table replay_dead_letters discard_dead_letters
-		check_relation repair_relation table_transactions undo_transaction undo_table undo_tables expect_no_events erase_key erasure_status erasures`)
+		check_relation repair_relation table_transactions undo_transaction undo_table undo_tables expect_no_events erase_key erasure_status erasures
+		remove_events reprocess`)
 	sessionPrefixes = []string{"current_", "has_", "pg_", "to_reg"}
 	// sessionless are the exceptions to the prefixes.
 	sessionless = strings.Fields("pg_char_to_encoding pg_column_size pg_encoding_to_char pg_get_keywords pg_sleep pg_timezone_abbrevs pg_timezone_names pg_typeof pg_wal_lsn_diff")

@@ -10,3 +10,10 @@ var eventFuncs = []def{
 	{"erasure_status(int8) jsonb", volatile, described("erasure_status")},
 	{"erasures(regclass) jsonb", volatile, described("erasures")},
 }
+
+// restatingFuncs change stored events, and the views that are computed from them. They take NULL arguments as eventFuncs do.
+var restatingFuncs = []def{
+	{"remove_events(regclass,text) int8", volatile | nullable, described("remove_events")},
+	{"reprocess(regclass) jsonb", volatile | nullable, described("reprocess")},
+	{"reprocess(regclass,bool) jsonb", volatile | nullable, described("reprocess")},
+}

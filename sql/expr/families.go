@@ -31,4 +31,5 @@ var families = [][]def{
 	bitFuncs,
 	xid8Funcs,
 	pathFuncs,
+	restatingFuncs,
 }

@@ -117,6 +117,10 @@ func (t *StreamTracker) applyCatalog(snap *catalog.Snapshot, now int64) {
 			mayHaveEvents := t.catalog == nil || t.catalog.Version(rel.ID) != 0 // The stream may have existed before this catalog.
 			s = &trackedStream{eventStream: newEventStream(rel, rel.EventTime()), incomplete: mayHaveEvents}
 		}
+		// The events that have set the times may be gone, so a view that begins now takes its times from the stored events.
+		if s.relation != nil && s.relation.RestatedAt != rel.RestatedAt {
+			s.forgetAfter(op.Before)
+		}
 		// A watermark never falls, so when the delay is raised, the watermark under the old delay becomes the stream's floor.
 		if delay, _ := plan.Watermark(rel); delay.Microseconds() > s.delay {
 			// s.reached, the event time to which the stream has advanced, is reset first. A checkpoint does not store it, so a floor that depended

@@ -106,6 +106,9 @@ type Alter struct {
 	// from its new sequence. Rekeyed says that New's rows have another key.
 	Compute []SetColumn
 	Rekeyed bool
+	// Convert, Reread and Generate are for a stream what Compute is for a table: see catalog.Restatement.
+	Convert          []Conversion
+	Reread, Generate []int
 	// RetypesViews says that views read a column whose type changes.
 	RetypesViews bool
 	// CheckNotNull lists columns (of New) that became NOT NULL and must be checked.
@@ -125,6 +128,15 @@ type Alter struct {
 	Along   []Dependent
 	Notices []string
 }
+
+// Conversion is a SetColumn with the stored text of its value, before the cast to the column's type.
+type Conversion struct {
+	SetColumn
+	Text string
+}
+
+// Restates reports whether the stored events of a stream may change.
+func (s *Alter) Restates() bool { return len(s.Convert)+len(s.Reread)+len(s.Generate) > 0 }
 
 // Rewrites reports whether every row must be rewritten.
 func (s *Alter) Rewrites() bool { return s.Rekeyed || len(s.Compute) > 0 }

@@ -169,7 +169,7 @@ func (r *Route) engineCost(rows int64, args []row.Value) float64 {
 
 func (s *Reader) readsOwnChanges(r *Route) bool {
 	for _, rel := range r.relations {
-		if s.session.Tx().Changed(rel.ID) {
+		if s.session.Tx().Changed(rel.ID) || s.session.Restated(rel) != nil {
 			return true
 		}
 	}

@@ -82,7 +82,7 @@ func (s *Reader) inVersion(rel *catalog.Relation) bool {
 		return false
 	}
 	tx := s.session.Tx()
-	return tx == nil || !tx.Changed(rel.ID)
+	return tx == nil || !tx.Changed(rel.ID) && s.session.Restated(rel) == nil
 }
 
 // delegateParts returns the plan n with its sub-plans over large scans replaced by leaves that run in DuckDB. Some sub-plans may fail in

@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -39,6 +40,8 @@ type Session interface {
 	LockTimeout() time.Duration
 	// Catalog returns the definitions that the transaction sees.
 	Catalog() *catalog.Snapshot
+	// Restated returns the stored events of a stream as the transaction has changed them, or nil if it has not.
+	Restated(*catalog.Relation) *columnar.Relation
 	Modes() *Modes
 	// ReadsAll reports whether the current role may read every row and column of a relation.
 	ReadsAll(*catalog.Relation) bool

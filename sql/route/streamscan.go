@@ -30,7 +30,7 @@ func (s *source) scanStream(ctx context.Context, q *exec.ScanRequest) (exec.Iter
 	if s.version == nil {
 		return nil, errs.New(errs.Internal, "stream %q is read without a version", q.Relation.Name)
 	}
-	stored, err := s.frame.findColumns(ctx, s.version.Value, q.Relation)
+	stored, err := s.frame.findEvents(ctx, s.version.Value, q.Relation)
 	if err != nil {
 		return nil, err
 	}
@@ -42,6 +42,14 @@ func (s *source) scanStream(ctx context.Context, q *exec.ScanRequest) (exec.Iter
 		return &ownRowsFirst{first: &ownRows{changes: s.own.Read(q.Relation.ID)}, second: it}, nil
 	}
 	return it, nil
+}
+
+// findEvents is findColumns with the changes that the transaction has made to the stored events.
+func (s *Reader) findEvents(ctx context.Context, v *version.Version, rel *catalog.Relation) (*columnar.Relation, error) {
+	if restated := s.session.Restated(rel); restated != nil {
+		return restated, nil
+	}
+	return s.findColumns(ctx, v, rel)
 }
 
 // findColumns returns the column store's rows of a relation in the snapshot v. It may have to wait until the store has them, and that wait
@@ -66,7 +74,7 @@ func (s *Reader) EachStored(ctx context.Context, rel *catalog.Relation, fn func(
 	if err != nil {
 		return err
 	}
-	stored, err := s.findColumns(ctx, held.Value, rel)
+	stored, err := s.findEvents(ctx, held.Value, rel)
 	if err != nil {
 		return errors.Join(err, held.Release())
 	}

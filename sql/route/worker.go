@@ -21,6 +21,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
 )
 
 // A query over sharded relations has a coordinator, the node that received it, which sends sub-plans (tasks) to the nodes with the shards
@@ -138,3 +139,5 @@ func rowsIn(src *duck.Source) (n int64) {
 	}
 	return n
 }
+
+func (*workerTask) Restated(*catalog.Relation) *columnar.Relation { return nil }

@@ -56,10 +56,19 @@ func (s *Changer) eachRow(ctx context.Context, rel *catalog.Relation, fn func(ro
 func (s *Changer) checkNotNull(ctx context.Context, rel *catalog.Relation, col int) error {
 	return s.eachRow(ctx, rel, func(r row.Row) error {
 		if r[col].IsNull() {
-			return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", rel.Columns[col].Name, rel.Name)
+			return containsNulls(rel, col)
 		}
 		return nil
 	})
+}
+
+func containsNulls(rel *catalog.Relation, column int) error {
+	return errs.SQL(codes.NotNullViolation, "column %q of relation %q contains null values", rel.Columns[column].Name, rel.Name)
+}
+
+func violatedBySomeRow(rel *catalog.Relation, check string) error {
+	return &errs.Error{Kind: errs.Constraint, State: codes.CheckViolation, Schema: rel.Schema, Table: rel.Name, Constraint: check,
+		Message: "check constraint \"" + check + "\" of relation \"" + rel.Name + "\" is violated by some row"}
 }
 
 // checkRetimed refuses ALTER CONSTRAINT while deferred checks are pending, because the pending check of a constraint that stops being
@@ -128,8 +137,7 @@ func (s *Changer) checkRows(ctx context.Context, rel *catalog.Relation, which []
 				return err
 			}
 			if !ok {
-				return &errs.Error{Kind: errs.Constraint, State: codes.CheckViolation, Schema: rel.Schema, Table: rel.Name, Constraint: checks[i].Name,
-					Message: "check constraint \"" + checks[i].Name + "\" of relation \"" + rel.Name + "\" is violated by some row"}
+				return violatedBySomeRow(rel, checks[i].Name)
 			}
 		}
 		return nil

@@ -14,16 +14,19 @@ import (
 
 // alter executes ALTER TABLE and its kin. If the stored rows stay valid, only the definition changes (alterInPlace). Otherwise a successor,
 // which is a relation with a new id, takes the place of the old one. It gets a copy of the rows (rewrite), or reads the topic again in
-// another format (redeclare).
+// another format (redeclare). A stream has its events changed under its own id instead (alterEvents).
 func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	d, err := s.define(ctx, st)
 	if err != nil {
 		return err
 	}
-	if st.Old != nil {
-		if err := d.lockTables(alterLocks(s.snapshot(), st)...); err != nil {
-			return err
-		}
+	if st.Restates() {
+		err = d.lockToRestate(st.Old)
+	} else if st.Old != nil {
+		err = d.lockTables(alterLocks(s.snapshot(), st)...)
+	}
+	if err != nil {
+		return err
 	}
 	for _, text := range st.Notices {
 		s.notice(codes.SuccessfulCompletion, "%s", text)
@@ -79,10 +82,13 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 		}
 		return d.dropUnowned(ctx, st)
 	}
-	if st.Rewrites() {
+	switch {
+	case st.Restates():
+		return d.alterEvents(st, old, next)
+	case st.Rewrites():
 		err = d.rewrite(ctx, st, old, next)
-	} else {
-		err = d.alterInPlace(ctx, st, old, next)
+	default:
+		err = d.alterInPlace(ctx, st, old, next, nil)
 	}
 	if err == nil && st.RetypesViews {
 		err = d.retypeViews(ctx, next.ID)
@@ -90,19 +96,26 @@ func (s *Changer) alter(ctx context.Context, st *plan.Alter) error {
 	return err
 }
 
-// alterInPlace changes a definition under which the stored rows stay as they are.
-func (d *definer) alterInPlace(ctx context.Context, st *plan.Alter, old, next *catalog.Relation) error {
+// alterInPlace changes a definition under which the stored rows stay as they are, or are changed by the restatement r. r may be nil.
+func (d *definer) alterInPlace(ctx context.Context, st *plan.Alter, old, next *catalog.Relation, r *catalog.Restatement) error {
 	s := d.s
 	next.ID = old.ID
 	d.number(next)
 	if err := d.freezeChecked(st, old, next); err != nil {
 		return err
 	}
-	if err := s.checkAltered(ctx, st, next); err != nil {
-		return err
+	add := func() error {
+		return d.add(&catalog.Record{ID: old.ID, Relation: next, Topic: s.topicOf(old), Restatement: r})
 	}
-	if err := d.add(&catalog.Record{ID: old.ID, Relation: next, Topic: s.topicOf(old)}); err != nil {
-		return err
+	check := func() error { return s.checkAltered(ctx, st, next) }
+	steps := []func() error{check, add}
+	if r != nil { // The transaction reads the restated events only once it has their record.
+		slices.Reverse(steps)
+	}
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
 	}
 	if err := d.dropUnowned(ctx, st); err != nil {
 		return err

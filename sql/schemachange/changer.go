@@ -38,6 +38,7 @@ type pending struct {
 	defining  *roleChanges
 	roleMarks []roleMark
 	staged    StagedIndexes
+	restated  restatedStreams
 	// wasTruncated says of each rewritten table whether TRUNCATE had emptied it. The transaction forgets that as it begins to commit.
 	wasTruncated map[delta.RelationID]bool
 	// requeried has the committed ids of the materialized views that have got a new query, for CheckHistories.
@@ -147,7 +148,7 @@ func (s *Changer) Rewind() error { return s.rebuildOverlay() }
 
 // EndTransaction forgets what the transaction has defined.
 func (s *Changer) EndTransaction() {
-	s.staged.Release()
+	Staged{s.staged, s.restated}.Release()
 	for _, release := range s.heldRows {
 		release()
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
@@ -28,6 +29,8 @@ type Options struct {
 	Publisher Publisher
 	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) StagedIndex
+	// Codec returns a codec for the records of a stream, which no other caller shares.
+	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Room returns how much may be written before the disk counts as full.
 	Room func() limit.Bytes
 	// Access stores the roles, and Roles returns the committed ones.

@@ -50,6 +50,8 @@ type definer struct {
 	retargeting bool
 	// emptying is set while tables get empty successors, over which their views are computed again.
 	emptying bool
+	// truncates is set for TRUNCATE of streams, whose privilege covers the views over them.
+	truncates bool
 }
 
 // define starts the records of a statement about single objects, shared or temporary.
@@ -144,6 +146,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 			r.Relation.Mapping = d.s.db.chooseMapping()
 		}
 		d.s.keepDistinct(r.Relation)
+		d.s.keepReprocessed(r.Relation)
 		if err := d.completeStages(r); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ import (
 // bind.Migration compares each view that may depend on its records, before and after. An unchanged view keeps its circuit, whatever has become
 // of its text. A changed one gets another Generation, so a replay does not depend on the comparison.
 //
-// The comparison cannot wait for the commit, because the next statement may read the view, or drop a table that it no longer reads.
+// The comparison cannot wait for the commit, because the next statement may read the view, or drop a table that only its replaced query reads.
 
 // followed runs a statement, and then brings the views and publications in line with it. replaces says that it gives a view or a routine
 // another text.

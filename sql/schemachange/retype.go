@@ -38,7 +38,14 @@ func (d *definer) retypeView(ctx context.Context, view *catalog.Relation) error 
 	next := clone(view)
 	next.Columns = view.Shown()
 	for i, c := range q.Columns()[:len(next.Columns)] {
-		next.Columns[i].Type, next.Columns[i].Partial = c.Type, nil
+		column := &next.Columns[i]
+		if isOtherKind := row.KindOf(c.Type.OID) != row.KindOf(column.Type.OID); isOtherKind {
+			if len(view.Exprs)+len(view.Policies) > 0 {
+				return errs.New(errs.Invalid, "it has an index on an expression, or a policy")
+			}
+			column.Collation = ""
+		}
+		column.Type, column.Partial = c.Type, nil
 	}
 	if len(next.Columns) < len(view.Columns) || slices.ContainsFunc(view.Columns, func(c catalog.Column) bool { return c.Partial != nil }) {
 		q = optimize.StorePartials(next, q)

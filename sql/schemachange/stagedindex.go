@@ -158,9 +158,36 @@ func (d *Database) checkerOf(rel *catalog.Relation, x *catalog.Index, computed b
 	}
 }
 
-// StageIndexes precedes a commit. It stages the new indexes that their statements have not, such as those of constraints, and hands all over
-// to the caller. An index that fails here is filled when its definition is applied, so the only errors are the end of ctx and a full disk.
-func (s *Changer) StageIndexes(ctx context.Context, defined []*catalog.Record) (StagedIndexes, error) {
+// Staged is what a transaction has computed for the stores before its commit.
+type Staged struct {
+	Indexes StagedIndexes
+	streams restatedStreams
+}
+
+// Release is called once the definitions have been applied, or will not be.
+func (s Staged) Release() {
+	s.Indexes.Release()
+	for _, w := range s.streams {
+		w.Release()
+	}
+}
+
+// Stage precedes a commit, and hands what the transaction has computed over to the caller.
+func (s *Changer) Stage(ctx context.Context, defined []*catalog.Record) (staged Staged, err error) {
+	if err := s.stageIndexes(ctx, defined); err != nil {
+		return staged, err
+	}
+	if err := s.offerRestated(); err != nil {
+		return staged, err
+	}
+	staged = Staged{s.staged, s.restated}
+	s.staged, s.restated = nil, nil
+	return staged, nil
+}
+
+// stageIndexes stages the new indexes that their statements have not, such as those of constraints.
+// An index that fails here is filled when its definition is applied, so the only errors are the end of ctx and a full disk.
+func (s *Changer) stageIndexes(ctx context.Context, defined []*catalog.Record) error {
 	known := map[delta.RelationID]bool{}
 	for _, r := range defined {
 		committed, ok := s.db.o.Catalog.Current().ByID(r.ID)
@@ -183,11 +210,9 @@ func (s *Changer) StageIndexes(ctx context.Context, defined []*catalog.Record) (
 				continue
 			}
 			if err := catchUp(ctx, staged, s.db.checkerOf(r.Relation, x, false)); err != nil && (ctx.Err() != nil || errors.Is(err, errNoRoom)) {
-				return nil, err
+				return err
 			}
 		}
 	}
-	staged := s.staged
-	s.staged = nil
-	return staged, nil
+	return nil
 }

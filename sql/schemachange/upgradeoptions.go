@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file stores what earlier releases expressed by an option or a default that no longer exists. A member of the previous
+// This file stores in today's form what the definitions of earlier releases express by another option or default. A member of the previous
 // release may lead again during a rolling upgrade, so each start looks for such definitions.
 
 // UpgradeOptions rewrites the streams, publications and roles that have a former option or default.
@@ -67,7 +67,7 @@ func (s *Changer) addSystemColumns(ctx context.Context) error {
 	})
 }
 
-// storeCopyData stores copy_data = false where a publication of streams has no such option, which used to leave out their history. A
+// storeCopyData stores copy_data = false where a publication of streams has no such option, because its release leaves out their history. A
 // publication that also has another relation keeps the default, because a new topic would otherwise lack that relation's rows.
 func (s *Changer) storeCopyData(ctx context.Context) error {
 	all := s.db.o.Catalog.Current()

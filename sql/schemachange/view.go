@@ -191,7 +191,7 @@ const triedRows, triedRowsIfQuadratic = 100_000, 500
 // PostgreSQL. Over more than triedRows rows it does not: the backfill finds the error at the commit.
 func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 	rows := s.estimateInput(rel)
-	if rows > triedRows || rel.SkipsFaults() || rel.Temporal {
+	if rows > triedRows || rel.SkipsFaults() || rel.Temporal || slices.ContainsFunc(s.snapshot().WithSources(rel), s.isRestatedByKey) {
 		return nil
 	}
 	if rows > triedRowsIfQuadratic && s.prefersBackfill(rel) {

@@ -11,6 +11,8 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/admin"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/bind"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -83,4 +85,9 @@ func (s *Session) retryRejected(ctx context.Context, st *plan.RetryRejected) (*r
 		return nil, err
 	}
 	return &result{tag: "CALL", columns: describe(st.ResultColumns()), rows: &memoryRows{[]row.Row{counts}}}, nil
+}
+
+func (s adminAdapter) EventCondition(stream *catalog.Relation, text string) (string, error) {
+	id := s.identify()
+	return ddl.EventCondition(text, stream, bind.Options{Catalog: s.snapshot(), SearchPath: id.path, As: id.planningRole(), Literals: &bind.Literals{Session: s.expression(nil)}})
 }

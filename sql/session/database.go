@@ -202,6 +202,7 @@ func New(o Options) *Database {
 		LastValue:      d.lastValue,
 		MaxTransaction: o.MaxTransaction,
 		StageIndex:     o.StageIndex,
+		Codec:          o.Codec,
 		Room:           d.room,
 	})
 	return d

@@ -135,12 +135,12 @@ func (s *Session) followNewLabels(ctx context.Context) error {
 	return s.clientError(watched, s.changer.FollowNewLabels(watched))
 }
 
-// stageIndexes builds the new indexes of a transaction before its commit. It registers a running statement, so that the client can cancel it.
-func (s *Session) stageIndexes(ctx context.Context, defined []*catalog.Record) (schemachange.StagedIndexes, error) {
+// stage builds the new indexes of a transaction before its commit. It registers a running statement, so that the client can cancel it.
+func (s *Session) stage(ctx context.Context, defined []*catalog.Record) (schemachange.Staged, error) {
 	watched, done := s.resumeActivity(ctx)
 	defer done()
-	indexes, err := s.changer.StageIndexes(watched, defined)
-	return indexes, s.clientError(watched, err)
+	staged, err := s.changer.Stage(watched, defined)
+	return staged, s.clientError(watched, err)
 }
 
 // onlyGrantsOrComments reports whether an uncommitted catalog record changes the privileges or the comment of a relation, and nothing else. A

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -30,9 +28,12 @@ import (
 // disk has no room to delete them row by row, it replaces the tables with new, empty ones instead.
 func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
 	var locks []txn.TableLock
+	var tables, streams []*catalog.Relation
 	for _, rel := range st.Tables {
 		if rel.Kind == catalog.Stream {
-			return errs.SQL(codes.FeatureNotSupported, "cannot truncate append-only relation %q: its topic keeps its records", rel.Name)
+			streams = append(streams, rel)
+		} else {
+			tables = append(tables, rel)
 		}
 		locks = append(locks, txn.TableLock{Relation: rel.ID, Mode: txn.AccessExclusive})
 	}
@@ -42,13 +43,18 @@ func (s *Session) truncate(ctx context.Context, st *plan.Truncate) error {
 	if err := s.changer.CheckTruncated(st.Tables); err != nil {
 		return err
 	}
-	if s.tooLargeToDelete(st.Tables) {
-		if err := s.changer.ReplaceByEmpty(ctx, st.Tables); err != nil {
+	if len(streams) > 0 {
+		if err := s.changer.TruncateStreams(ctx, streams, s.db.Size); err != nil {
+			return err
+		}
+	}
+	if s.tooLargeToDelete(tables) {
+		if err := s.changer.ReplaceByEmpty(ctx, tables); err != nil {
 			return err
 		}
 		return s.changer.RestartSequences(ctx, st)
 	}
-	for _, rel := range st.Tables {
+	for _, rel := range tables {
 		w, err := s.writer(rel, nil)
 		if err == nil {
 			err = s.changer.SupersedeRejected(ctx, rel, s.db.Size)

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/columnar"
 )
 
 // This file connects a session with sql/route, which chooses the executor of a query and runs it.
@@ -66,6 +67,10 @@ func (s routeAdapter) LockTimeout() time.Duration { return s.lockTimeout() }
 func (s routeAdapter) Catalog() *catalog.Snapshot { return s.snapshot() }
 func (s routeAdapter) Modes() *route.Modes        { return &s.parsedSettings().Modes }
 func (s routeAdapter) Context() context.Context   { return s.statementContext() }
+
+func (s routeAdapter) Restated(stream *catalog.Relation) *columnar.Relation {
+	return s.changer.Restated(stream)
+}
 
 func (s routeAdapter) Warn(state codes.Code, format string, args ...any) {
 	s.warn(state, format, args...)

@@ -282,10 +282,10 @@ func (s *Session) commit(ctx context.Context) error {
 	awaited := slices.DeleteFunc(slices.Clone(defined), s.onlyGrantsOrComments)
 	filled, err := s.backfill(ctx, defined)
 	defer filled.release()
-	var indexes schemachange.StagedIndexes
+	var staged schemachange.Staged
 	if err == nil && len(defined) > 0 {
-		indexes, err = s.stageIndexes(ctx, defined)
-		defer indexes.Release()
+		staged, err = s.stage(ctx, defined)
+		defer staged.Release()
 	}
 	if err != nil {
 		s.endTx(false)
@@ -324,7 +324,7 @@ func (s *Session) commit(ctx context.Context) error {
 		return err
 	}
 	s.reader.AdvanceReadPosition(pos)
-	if len(indexes) > 0 {
+	if len(staged.Indexes) > 0 {
 		_ = s.db.o.WaitApplied(ctx, pos) // If the wait fails, the applier fills the indexes itself.
 	}
 	if len(awaited) > 0 && !s.isStatementRunning() {

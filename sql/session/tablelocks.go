@@ -80,6 +80,9 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 		if err := s.changer.RefuseRewritten(rel); err != nil {
 			return err
 		}
+		if err := s.changer.RefuseRestated(rel); err != nil {
+			return err
+		}
 		s.noteUsed(rel)
 		if mode > txn.AccessShare && rel.Kind != catalog.Sequence && !rel.Temporary() {
 			// The statement may see the table's newest rows, which the session's later reads of materialized views must then include.

@@ -30,19 +30,29 @@ func (x *alteration) addColumn(c *pg.AlterTableCmd) (bool, error) {
 	if len(x.rel.Columns)-len(x.rel.SystemColumns()) >= maxColumns {
 		return false, errs.SQL(codes.TooManyColumns, "tables can have at most %d columns", maxColumns)
 	}
+	def, backfills, err := x.takeBackfill(def)
+	if err != nil {
+		return false, err
+	}
 	if err := x.column(def); err != nil {
 		return false, err
 	}
 	i := len(x.rel.Columns) - 1
 	col := &x.rel.Columns[i]
 	col.Before = col.Const
+	isGenerated := len(x.generated) > 0 && x.generated[len(x.generated)-1].column == i
+	if backfills && !isGenerated {
+		x.out.Reread = append(x.out.Reread, i)
+	}
 	if d := col.Domain; d != nil && (d.NotNull || len(d.Checks) > 0) {
 		x.out.CheckDomains = append(x.out.CheckDomains, i)
 	}
 	if col.Default != "" && col.Const == nil {
 		return true, x.computedDefault(i)
 	}
-	if n := len(x.generated); n > 0 && x.generated[n-1].column == i {
+	if isGenerated && x.rel.Kind == catalog.Stream {
+		x.out.Generate = append(x.out.Generate, i)
+	} else if isGenerated {
 		// NULL only forces a rewrite of the rows, and every write computes the generated columns.
 		if err := x.compute(i, &expr.Const{Value: row.Null, Typ: col.Type}); err != nil {
 			return false, err
@@ -70,8 +80,8 @@ func (x *alteration) computedDefault(i int) error {
 // compute arranges for a column to be recomputed in every row.
 func (x *alteration) compute(i int, e expr.Expr) error {
 	if x.rel.Kind != catalog.Table {
-		return errs.SQL(codes.FeatureNotSupported, "the rows of stream %q cannot be changed", x.rel.Name).
-			WithHint("Its topic keeps its records. Compute the column in a view.")
+		return errs.SQL(codes.FeatureNotSupported, "a volatile default cannot fill the stored events of stream %q", x.rel.Name).
+			WithHint("Add the column without a default, and then set the default.")
 	}
 	x.out.Compute = append(x.out.Compute, plan.SetColumn{Column: i, Expr: e})
 	return nil
@@ -265,8 +275,11 @@ func (x *alteration) columnType(c *pg.AlterTableCmd) error {
 		}
 		alike = false // the values must keep the domain's rules
 	}
-	if alike {
+	switch {
+	case alike:
 		return nil
+	case x.rel.Kind == catalog.Stream:
+		return x.convertEvents(i, e, def.RawDefault)
 	}
 	return x.compute(i, e)
 }
@@ -301,7 +314,9 @@ func (x *alteration) unreadType(i int, t row.Type) error {
 	d := &dependency{a: x.a}
 	d.users(x.out.Old, "", func(b *bind.Bound) bool { return b.Reads(x.out.Old, i) })
 	name := x.rel.Columns[i].Name
-	if len(d.list) > 0 && x.a.o.RetypesViews && sameKind(x.rel.Columns[i].Type, t) {
+	// A stream's views must follow it, because copying a stream would move its events.
+	isStreamUnderViews := x.rel.Kind == catalog.Stream && !slices.ContainsFunc(d.list, func(one plan.Dependent) bool { return one.Policy != "" })
+	if len(d.list) > 0 && (isStreamUnderViews || x.a.o.RetypesViews && sameKind(x.rel.Columns[i].Type, t)) {
 		x.out.RetypesViews = true
 		return nil
 	}
