@@ -115,7 +115,8 @@ func (a *Applier) chooseBehind(t *tick.Tick, entries []log.Entry) error {
 	maps.DeleteFunc(indexed, func(id delta.RelationID, _ *catalog.Relation) bool { return left[id] != nil })
 	maps.Copy(left, indexed)
 	for id := range left {
-		if t.NeedsAtOnce(id) { // This Applier then writes the whole tick, after the earlier jobs of these relations.
+		// The column store restates a stream by itself, and needs nothing from the heap's copy.
+		if t.NeedsAtOnce(id) && !t.Restates(id) { // This Applier then writes the whole tick, after the earlier jobs of these relations.
 			return a.catchUp(a.background.queue.Find(func(id delta.RelationID) bool { return left[id] != nil }))
 		}
 	}

@@ -43,6 +43,11 @@ func (a *Applier) applyDefinitions(t *tick.Tick, e *log.Entry) error {
 			return err
 		}
 	}
+	for _, r := range records {
+		if x := r.Restatement; x != nil && x.After != nil { // The catalog skips a record that it already has.
+			t.Restatements = append(t.Restatements, x)
+		}
+	}
 	noteErasures(t, records)
 	return nil
 }

@@ -23,6 +23,8 @@ type derivations struct {
 	// declared are the new relations that are created over topics which already have records.
 	declared []*catalog.Relation
 	removals []rejectedRecords
+	// restated are the restatements of keyed streams (restate.go).
+	restated []*catalog.Restatement
 	// unchanged are the tables for which a background job only builds a new index. Their rows stay readable meanwhile, until a later append
 	// changes them in a background job too.
 	unchanged relationSet
@@ -39,6 +41,11 @@ type newIndex struct {
 // findDerivations returns the work on existing data that the changed definitions in t require. e is the append that has changed them.
 func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, err error) {
 	d.removals = a.findRemovals(t)
+	for _, r := range t.Restatements {
+		if _, exists := a.o.Catalog.Current().ByID(r.After.ID); exists && r.After.Events != nil {
+			d.restated = append(d.restated, r)
+		}
+	}
 	for _, changed := range t.Changed { // Only the last append of a tick changes definitions.
 		if changed.After == nil {
 			continue
@@ -57,7 +64,7 @@ func (a *Applier) findDerivations(t *tick.Tick, e *log.Entry) (d derivations, er
 }
 
 // findSlow returns the relations whose new definitions must read existing data, and so should be written in the background. The result
-// declared has the relations that are created over existing topics, and the other relations that applying those topics' records may read or
+// declared has the restated streams, the relations that are created over existing topics, and the other relations that applying those topics' records may read or
 // write. The result indexed has the non-empty tables with a new index that no session has built in advance.
 func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 	snap := a.o.Catalog.Current()
@@ -74,6 +81,10 @@ func (a *Applier) findSlow(d derivations) (declared, indexed relationSet) {
 			declared.add(snap, rel, rel.Kind == catalog.Table)
 		}
 	}
+	for _, r := range d.restated {
+		rel, _ := snap.ByID(r.After.ID)
+		declared.add(snap, rel, false)
+	}
 	return declared, indexed
 }
 
@@ -87,6 +98,14 @@ func (a *Applier) derive(ctx context.Context, d derivations, pos log.Position) (
 		}
 		if err := a.fillIndex(x); err != nil {
 			return false, err
+		}
+	}
+	for _, r := range d.restated {
+		if a.batch == nil || !a.owns(r.After.ID) {
+			continue
+		}
+		if err := a.restateEvents(ctx, r); err != nil {
+			return false, fmt.Errorf("restating the events of %q: %w", r.After.Name, err)
 		}
 	}
 	for _, r := range d.removals {

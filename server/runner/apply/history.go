@@ -134,16 +134,11 @@ func (p *historyReader) currentWithout(ctx context.Context, erased *ingest.Erase
 		return left, nil
 	}
 	if p.effect.Position != p.at { // Read the batch's append, to learn whether SQL or a producer wrote it.
-		p.effect = log.Effect{Partition: p.partition, Position: p.at}
-		for epoch := p.at.Epoch; epoch > 0; epoch-- { // The previous append may be in an earlier epoch, from before a restore.
-			entries, err := p.log.ReadFrom(ctx, log.Position{Epoch: epoch, Sequence: p.at.Sequence - 1}, 1)
-			if err == nil {
-				p.effect.BySQL = entries[0].Txn != 0
-				break
-			} else if !errors.Is(err, log.ErrHistoryRemoved) {
-				return left, err
-			}
+		bySQL, err := record.IsFromSQL(ctx, p.log, p.at)
+		if err != nil {
+			return left, err
 		}
+		p.effect = log.Effect{Partition: p.partition, Position: p.at, BySQL: bySQL}
 	}
 	b, _, err := record.Parse(left.Batch)
 	if err == nil {

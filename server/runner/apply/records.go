@@ -36,7 +36,7 @@ func (a *Applier) beginTick(ctx context.Context, t *tick.Tick, entries []log.Ent
 	}
 	a.derived = derived
 	isSlowTransaction := a.size.isSlow && len(e.Commits) > 0
-	readsEarlierData := len(derived.indexes)+len(derived.declared) > 0
+	readsEarlierData := len(derived.indexes)+len(derived.declared)+len(derived.restated) > 0
 	t.IsLong = a.size.isLarge || isSlowTransaction || readsEarlierData
 	// A replay repeats the background writes that a crash has interrupted. Any other tick may start new background writes.
 	if a.batch == nil {

@@ -62,6 +62,9 @@ func (c *Writer) Apply(ctx context.Context, t *tick.Tick, expirations []columnar
 	if err := t.JoinStreams(); err != nil {
 		return err
 	}
+	if err := c.restateStreams(ctx, t); err != nil {
+		return err
+	}
 	if err := c.applyParts(ctx, t); err != nil {
 		return err
 	}
@@ -85,10 +88,13 @@ func (c *Writer) collectColumnChanges(t *tick.Tick) (cs []columnar.RelationChang
 			cs = append(cs, columnar.RelationChange{Relation: d.Before.ID, Drop: true})
 		}
 		addsColumns := d.Before != nil && d.After.IsTableOrStream() && len(d.After.Columns) > len(d.Before.Columns)
-		if addsColumns && t.Deltas[d.After.ID].Rows == nil {
+		if !addsColumns || t.Deltas[d.After.ID].Rows != nil {
+			continue
+		}
+		if last, exists := t.Catalog.ByID(d.After.ID); exists {
 			// Add the new columns with an empty change, because a statement may read them before any row has them.
-			empty := columnar.RelationChange{Relation: d.After.ID, Rows: tick.NewChanges(d.After).Rows.NewRecord()}
-			if d.After.Keyed() {
+			empty := columnar.RelationChange{Relation: last.ID, Rows: tick.NewChanges(last).Rows.NewRecord()}
+			if last.Keyed() {
 				// Keys that are not nil tell the store that the relation has a key.
 				empty.Keys = [][]byte{}
 			}

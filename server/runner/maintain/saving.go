@@ -3,6 +3,7 @@ package maintain
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -225,24 +226,28 @@ func (c *source) completeCheckpoint() (err error) {
 	return err
 }
 
-// awaitSaved writes a checkpoint before the tick t if t expires input rows of a view whose definition is in no checkpoint yet. A later
+// awaitSaved writes a checkpoint before the tick t if t expires or restates input rows of a view whose definition is in no checkpoint yet. A later
 // replay would otherwise have to compute that view from rows that are gone. A node outside a cluster does so even during a replay, because
 // the replay may itself be interrupted and no other member has a copy of the view. It does so only once no store is ahead of the replay.
 // All views wait for this checkpoint, so the log's writer gives no such order while it knows of a member that would need it (isNeededForFill).
 func (c *source) awaitSaved(t *tick.Tick) error {
 	areStoresAligned := !c.pos.Less(c.o.StoresAlignedAt) && !c.pos.Less(c.o.TablesAt)
 	maySave := c.o.ReplayEnd.Less(t.To) || !c.o.Replicated && areStoresAligned
-	if len(t.Orders.Expire) == 0 || !maySave || !c.o.scheduler.readsUnsaved(t.Orders.Expire) {
+	losing := slices.Collect(maps.Keys(t.Orders.Expire))
+	for _, r := range t.Restatements {
+		losing = append(losing, r.After.ID)
+	}
+	if len(losing) == 0 || !maySave || !c.o.scheduler.readsUnsaved(losing) {
 		return nil
 	}
 	return c.o.IgnoreShortage(c.checkpoint())
 }
 
 // readsUnsaved reports whether a view whose definition is in no checkpoint reads one of the relations.
-func (s *scheduler) readsUnsaved(relations map[delta.RelationID]int64) bool {
+func (s *scheduler) readsUnsaved(relations []delta.RelationID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id := range relations {
+	for _, id := range relations {
 		for reader := range s.mu.plan.Readers(id) {
 			if reader.Value.unsavedDefinition != 0 {
 				return true

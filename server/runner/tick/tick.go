@@ -2,6 +2,7 @@ package tick
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
@@ -56,6 +57,8 @@ type Tick struct {
 	// a materialized view.
 	Erasures   []*catalog.Erasure
 	OnlyErases bool
+	// Restatements change the stored events of streams, in their order and before the tick's own rows.
+	Restatements []*catalog.Restatement
 	// Declared says that the tick creates a relation over an existing topic, and has read rows from that topic's earlier records. Retention
 	// may remove those records before a replay needs them, so the rows must be durable before anybody reads them.
 	Declared bool
@@ -109,7 +112,7 @@ type Definition struct{ Before, After *catalog.Relation }
 //
 //   - The tick changes the relation's Generation or its number of columns.
 //   - The relation existed before and is not a table, and the tick changes more of its definition than its privileges.
-//   - The tick has Declared set.
+//   - The tick restates the relation, or has Declared set.
 func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 	isNew := false
 	for _, d := range t.Changed {
@@ -126,7 +129,12 @@ func (t *Tick) NeedsAtOnce(id delta.RelationID) bool {
 			return true
 		}
 	}
-	return t.Declared
+	return t.Declared || t.Restates(id)
+}
+
+// Restates reports whether the tick changes the stored events of a stream.
+func (t *Tick) Restates(id delta.RelationID) bool {
+	return slices.ContainsFunc(t.Restatements, func(r *catalog.Restatement) bool { return r.After.ID == id })
 }
 
 // Release releases the tick's deltas and its snapshots.

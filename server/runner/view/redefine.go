@@ -76,6 +76,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if err := k.rows.Define(ctx, b, before, rel); err != nil {
 		return err
 	}
+	isReprocessed := old != nil && rel.Reprocessed > old.rel.Reprocessed
 	if before != nil && b != nil {
 		if err := viewstore.DeleteIncompleteInput(b, rel.ID); err != nil {
 			return err
@@ -85,7 +86,9 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	// the closed windows of an old view with emit = 'on_window_close' (Final), unless the definition predates that rule (StreamSemantics). Any
 	// view inherits the rows that cannot be computed again. Other rows of a replaced query are discarded, unless the new view is Final or has a
 	// temporal join.
-	if !adopted {
+	if !adopted && isReprocessed {
+		v.fillReason, v.definedAt, v.discardsRows = k.findFillReason(rel, nil, t), t.To, true
+	} else if !adopted {
 		v.fillReason, v.definedAt = k.findFillReason(rel, old, t), t.To
 		v.keepsClosedWindows = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
 		v.hadFaults = old != nil && !old.rel.SkipsFaults() && k.o.hasFaults(old.rel.ID)
@@ -106,6 +109,9 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	// A replacement that is yet to be computed must learn how much input the old view has processed.
 	if adopted || old == nil || b == nil {
 		return nil
+	}
+	if isReprocessed {
+		return viewstore.ResetProgress(b, rel.ID)
 	}
 	if err := k.handOverGapStart(old, b); err != nil {
 		return err

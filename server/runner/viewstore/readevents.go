@@ -124,11 +124,11 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 		return nil
 	}
 	schema := rel.RowSchema()
-	fullRow, picked := make(row.Row, len(schema.Columns)), schema
+	picked := schema
 	if columns != nil {
 		picked = &row.Schema{Columns: pick(nil, schema.Columns, columns)}
 	}
-	b := row.NewBuilder(nil, picked)
+	b, event := row.NewBuilder(nil, picked), make(row.Row, len(picked.Columns))
 	defer b.Release()
 	flush := func() error {
 		piece := processors.Batch{Rows: b.NewRecord()}
@@ -136,9 +136,11 @@ func (r *Reading) scanEarlierEvents(ctx context.Context, rel *catalog.Relation, 
 		return yield(piece)
 	}
 	err := of.RowsAt(ctx, r.At, func(_ columnar.Origin, rec arrow.Record, i int) error {
-		event := Peek(rec, i, schema, fullRow)
-		if columns != nil {
-			event = pick(nil, event, columns)
+		if columns == nil {
+			Peek(rec, i, schema, event)
+		}
+		for n, column := range columns { // A later restatement may have given another column a new type.
+			event[n] = row.PeekArrow(rec.Column(column), i, schema.Columns[column].Type)
 		}
 		b.AppendRow(event)
 		if b.Len() < size {
