@@ -36,7 +36,7 @@ func (o *Options) isViewOfEvents(rel *catalog.Relation) bool {
 // view has been computed again, the rows that replaced the old ones are sent only to a follower that has received nothing. A follower that
 // had not received all of the old rows cannot continue, because the new rows do not have their Positions.
 func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
-	of, err := v.Columns(ctx, r.rel.ID)
+	of, err := r.columns(ctx, v)
 	if of == nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to lo
 // viewHistory visits the new rows of an append-only view after from, transaction by transaction. Rows that have replaced earlier rows, when
 // the view was computed again, are not new events, so it leaves them out.
 func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place, fn visitor) error {
-	of, err := v.Columns(ctx, r.rel.ID)
+	of, err := r.columns(ctx, v)
 	if of == nil {
 		return err
 	}

@@ -90,7 +90,10 @@ func ShapeOf(rel *catalog.Relation) *Shape {
 }
 
 // SameColumns reports whether two definitions of one relation show the same columns, whatever their names.
-func (s *Shape) SameColumns(other *Shape) bool { return slices.Equal(s.visible, other.visible) }
+func (s *Shape) SameColumns(other *Shape) bool {
+	return slices.Equal(s.visible, other.visible) &&
+		slices.EqualFunc(s.Schema.Columns, other.Schema.Columns, func(a, b row.Column) bool { return a.Type.Same(b.Type) })
+}
 
 // Project returns the visible columns of a stored row; nil for nil.
 func (s *Shape) Project(r row.Row) row.Row {

@@ -78,19 +78,22 @@ func (d *definition) redefinedAt() log.Position {
 	return later(later(d.catalog.Redefined(relations, path, types), d.catalog.Retyped(d.query.Computed())), d.erasedAt())
 }
 
-// erasedAt returns the Position of the last erasure from a keyed stream whose subscribers keep its rows, or zero. A stream sends no
+// erasedAt returns the Position of the last erasure or restatement of a keyed stream whose subscribers keep its rows, or zero. A stream sends no
 // deletions, so they need a new snapshot.
 func (d *definition) erasedAt() log.Position {
 	rel := d.query.Relation()
 	if !d.mirror || rel.Events == nil {
 		return log.Position{}
 	}
+	if now, exists := d.catalog.Current().ByID(rel.ID); exists {
+		rel = now
+	}
 	for _, e := range slices.Backward(d.catalog.Erasures()) {
 		if e.Topic == rel.Topic {
-			return e.At
+			return later(e.At, rel.RestatedAt)
 		}
 	}
-	return log.Position{}
+	return rel.RestatedAt
 }
 
 // valid fails when the user may not follow the query any more, and with NotFound when the query has another definition. The catalog is never

@@ -165,7 +165,7 @@ func (r *result) restOfAppend(ctx context.Context, v *version.Version, w *writer
 // keptEvents visits a stream's events for a subscriber that follows events and has received none. For such a subscriber it is no error that
 // the oldest have expired.
 func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log.Position, fn visitor) error {
-	of, err := v.Columns(ctx, r.rel.ID)
+	of, err := r.columns(ctx, v)
 	if err != nil {
 		return err
 	}

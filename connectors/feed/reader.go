@@ -60,6 +60,15 @@ func (r *reader) snapshot(v *version.Version) *heap.Snapshot {
 	return v.Tables
 }
 
+// columns returns the relation's rows in the column store, or nil if it has none. It fails if a stream's events have the form of another
+// definition there.
+func (r *reader) columns(ctx context.Context, v *version.Version) (*columnar.Relation, error) {
+	if stored, ok := v.Catalog.ByID(r.rel.ID); ok && stored.RestatedAt != r.rel.RestatedAt {
+		return nil, redefined(r.rel)
+	}
+	return v.Columns(ctx, r.rel.ID)
+}
+
 // running fails when the relation is a view that has stopped or has faults.
 func (r *reader) running(v *version.Version) error {
 	if err := v.View(r.rel.ID).Broken; err != nil {
@@ -156,7 +165,7 @@ func (r *reader) rowsAt(ctx context.Context, v *version.Version, at log.Position
 		if err := Restarted(v, r.rel, at); err != nil {
 			return err
 		}
-		of, err := v.Columns(ctx, r.rel.ID)
+		of, err := r.columns(ctx, v)
 		if of == nil {
 			return err
 		}
@@ -181,7 +190,7 @@ func (r *reader) appended(ctx context.Context, v *version.Version, from, to log.
 	if !r.rel.OnlyAdds() {
 		return ingest.Appended(ctx, r.o.Log, r.rel, nil, from, to, numbered(fn))
 	}
-	of, err := v.Columns(ctx, r.rel.ID)
+	of, err := r.columns(ctx, v)
 	if of == nil {
 		return err
 	}

@@ -97,7 +97,7 @@ func (s Stored) Differs(ctx context.Context, from, to *version.Version) bool {
 func (s Stored) checkNoneRemoved(ctx context.Context, from, to *version.Version, added int64) error {
 	var rows [2]int64
 	for i, v := range []*version.Version{from, to} {
-		of, err := v.Columns(ctx, s.r.rel.ID)
+		of, err := s.r.columns(ctx, v)
 		if err != nil {
 			return err
 		}

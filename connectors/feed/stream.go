@@ -17,17 +17,18 @@ func (f *Feed) StreamRows(ctx context.Context, v *version.Version, rel *catalog.
 	if err := f.o.Catalog.Incomplete(rel); err != nil {
 		return err
 	}
-	if err := (&reader{o: &f.o, rel: rel}).running(v); err != nil {
+	r := &reader{o: &f.o, rel: rel}
+	if err := r.running(v); err != nil {
 		return err
 	}
 	if err := Restarted(v, rel, after); err != nil {
 		return err
 	}
-	of, err := v.Columns(ctx, rel.ID)
+	of, err := r.columns(ctx, v)
 	if of == nil {
 		return err
 	}
-	visit := (&reader{o: &f.o, rel: rel}).inserted(func(_ origin, _, one row.Row) error { return fn(one) })
+	visit := r.inserted(func(_ origin, _, one row.Row) error { return fn(one) })
 	switch {
 	case after.IsZero():
 		return of.RowsAt(ctx, v.At, visit)
