@@ -25,8 +25,8 @@ var modeled = map[string]string{
 	"readings":   "SELECT id, v, ts FROM readings",
 }
 
-// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn or a swap.
-const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews WHERE schemaname NOT LIKE 'passing%' " +
+// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn, a swap or a restatement.
+const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews WHERE schemaname NOT LIKE 'passing%' AND schemaname <> 'restated' " +
 	"UNION ALL SELECT pubname, tablename FROM pg_publication_tables"
 
 // check ends all faults, and then checks every guarantee on every server.
@@ -143,6 +143,9 @@ func (in *inspection) checkAll(worlds []*world) ([]*world, error) {
 		if err := in.checkDefinition(d, worlds); err != nil {
 			return nil, err
 		}
+	}
+	if err := in.checkRestatements(); err != nil {
+		return nil, err
 	}
 	if err := in.checkSwaps(); err != nil {
 		return nil, err

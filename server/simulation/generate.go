@@ -182,6 +182,7 @@ var optionalSteps = []step{
 	{3, func(g *generator) { g.subscribe(g.oneOf(slices.Sorted(maps.Keys(liveQueries))...)) }},
 	{2, (*generator).restart},
 	{3, (*generator).erase},
+	{4, (*generator).restate},
 	{5, func(g *generator) { g.add("%s", g.oneOf("mark", "past", "undo")) }},
 	{5, (*generator).restore},
 	{5, func(g *generator) { g.add("read %s %s", g.view(), g.member()) }},

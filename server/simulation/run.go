@@ -58,6 +58,7 @@ var operations = map[string]func(*run, Operation) error{
 	"add-column": (*run).addColumn,
 	"churn":      (*run).churn,
 	"swap":       (*run).swap,
+	"restate":    (*run).restate,
 	"census":     (*run).takeCensus,
 	"redeclare":  (*run).redeclare,
 	"compact":    (*run).compact,
@@ -114,6 +115,8 @@ type run struct {
 	hasLostCheckpoint bool
 	// swappedTables are the tables that the operation "swap" has tried to create.
 	swappedTables []string
+	// hasRestated is set once the operation "restate" has tried to create its objects.
+	hasRestated bool
 	// censusStage counts the censusDefinitions that have been run.
 	censusStage int
 	// exited receives the address of a node that has ended its own process.

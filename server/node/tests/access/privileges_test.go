@@ -166,7 +166,7 @@ var functionRules = func() map[string]string {
 
 // refusedFunctions are for superusers and owners. Each has an argument.
 var refusedFunctions = map[string]string{"create_restore_point": "'any'", "verify_subscription": "'any'", "resync_table": "1259", "replay_dead_letters": "'outgoing'", "discard_dead_letters": "'outgoing'",
-	"erase_key": "1259, 'x'", "erasures": "1259", "erasure_status": "1",
+	"erase_key": "1259, 'x'", "erasures": "1259", "erasure_status": "1", "remove_events": "1259, 'true'", "reprocess": "1259",
 	"check_relation": "1259", "repair_relation": "1259", "table_transactions": "1259", "undo_table": "1259, '1/1'", "undo_tables": "'{1259}', '1/1'", "pg_stat_statements_reset": "0, 0, 0"}
 
 func (v *vault) checkFunctions(t *testing.T) {

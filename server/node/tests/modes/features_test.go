@@ -130,6 +130,10 @@ var features = []feature{
 		x.write(createTable, "INSERT INTO @ VALUES (1, 'a'), (2, 'b')", "SELECT erase_key('@', 1)")
 		x.expect("2|1", "SELECT id, erasures('@')->0->>'rows' FROM @")
 	}},
+	{name: "restatement", refusals: map[string]string{kafkaFollower: "not supported with --brokers", shards: "not supported with --brokers"}, run: func(x *trial) {
+		x.write(createStream, createTotals, fillStream, "ALTER TABLE @ ALTER n TYPE int USING n * 2", "SELECT remove_events('@', 'n = 2')", "SELECT reprocess('@_totals')")
+		x.expect("79|6318|6318", "SELECT count(*), sum(n), (SELECT sum(n) FROM @_totals) FROM @")
+	}},
 	{name: "views of streams", run: func(x *trial) {
 		x.write(createStream, createTotals, "CREATE MATERIALIZED VIEW @_all AS SELECT count(*) FROM @", fillStream)
 		x.expect("8|3160|80", "SELECT count(*), sum(n), (TABLE @_all) FROM @_totals")
