@@ -40,8 +40,12 @@ func (f Format) fieldType(t Type) Type {
 }
 
 func (f Format) appendRecord(dst []byte, t Type, v Value) []byte {
+	fields := FieldsOf(t, v)
+	if f.stored {
+		fields = storedFields(fields, v)
+	}
 	dst = append(dst, '(')
-	for i, field := range FieldsOf(t, v) {
+	for i, field := range fields {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
@@ -73,6 +77,9 @@ func (f Format) parseRecord(t Type, s string) (Value, error) {
 	}
 	values := make([]Value, len(fields))
 	for i, field := range fields {
+		if f.stored && field.Added && strings.HasPrefix(rest, ")") {
+			continue
+		}
 		if i > 0 {
 			if rest, ok = strings.CutPrefix(rest, ","); !ok {
 				return malformed("Too few columns.")

@@ -19,6 +19,8 @@ type Field struct {
 	Type Type   `json:"type"`
 	// Collation is that of a text or an array of texts; "" is the default.
 	Collation string `json:"collation,omitempty"`
+	// Added is set for an attribute that a composite type has gained while it was in use: see added.go.
+	Added bool `json:"added,omitempty"`
 }
 
 // shape is the fields of a record type. Shapes are interned, so types compare with ==.
@@ -29,9 +31,9 @@ type shape struct {
 	relation bool
 	// composite is set for a type that has a name.
 	composite compositeName
-	// depth, enums, arrays, collated and open summarize the fields at all levels, which may share shapes and so be too many to visit.
-	depth                         int
-	enums, arrays, collated, open bool
+	// depth and the flags summarize the fields at all levels, which may share shapes and so be too many to visit.
+	depth                                int
+	enums, arrays, collated, open, added bool
 }
 
 // opaque is the shape of a column of records that an earlier release stored without their fields. Its values are texts.
@@ -58,12 +60,13 @@ func intern(fields []Field, relation bool, composite compositeName) *shape {
 	s := &shape{fields: slices.Clone(fields), relation: relation, composite: composite, depth: 1}
 	text := fmt.Appendf(nil, "%t %d %q", relation, composite.OID, composite.Name)
 	for _, f := range fields {
-		text = fmt.Appendf(text, " %q %d %d %p %p %q", f.Name, f.Type.OID, f.Type.Mod, f.Type.enum, f.Type.shape, f.Collation)
+		text = fmt.Appendf(text, " %q %d %d %p %p %q %t", f.Name, f.Type.OID, f.Type.Mod, f.Type.enum, f.Type.shape, f.Collation, f.Added)
 		s.depth = max(s.depth, f.Type.Nesting()+1)
 		s.enums = s.enums || f.Type.EnumOID() != 0 || f.Type.hasEnumField()
 		s.arrays = s.arrays || KindOf(f.Type.OID) == KindList || f.Type.shape != nil && f.Type.shape.arrays
 		s.collated = s.collated || f.Collation != "" || f.Type.HasCollatedField()
 		s.open = s.open || f.Type.Open()
+		s.added = s.added || f.Added || f.Type.HasAddedField()
 	}
 	key := string(text)
 	shapes.Lock()
