@@ -57,9 +57,9 @@ func New(system ...*Relation) *Catalog {
 	}
 	const pgCatalogID, informationSchemaID = 11, 13000
 	for id, n := range map[delta.RelationID]string{PublicID: "public", pgCatalogID: "pg_catalog", informationSchemaID: "information_schema"} {
-		s.namespaces[qualifiedName{schema: n}] = (&Namespace{ID: id, Name: n}).withBuiltinPrivileges()
+		s.applyNamespace(&Record{ID: id, Namespace: &Namespace{ID: id, Name: n}})
 	}
-	s.namespaces[qualifiedName{schema: "public"}].Comment = "standard public schema"
+	s.namespaces[builtinPublic].Comment = "standard public schema"
 	for _, r := range system {
 		s.put(r)
 	}
@@ -261,10 +261,8 @@ func (s *Snapshot) With(r *Record) (*Snapshot, error) {
 		n.members = withRecordApplied(s.members, r, r.Member)
 	case r.Subscription != nil:
 		n.subscriptions = withRecordApplied(s.subscriptions, r, r.Subscription)
-	case r.Namespace != nil && r.Dropped:
-		delete(n.namespaces, r.Namespace.key())
 	case r.Namespace != nil:
-		n.namespaces[r.Namespace.key()] = r.Namespace.withBuiltinPrivileges()
+		n.applyNamespace(r)
 	case r.Dropped:
 		n.replaceParts(n.byID.at(r.ID), nil)
 		n.remove(n.byID.at(r.ID))
@@ -431,32 +429,6 @@ func (s *Snapshot) isUnlisted(r *Relation) bool {
 
 func sortByID(rs []*Relation) {
 	slices.SortFunc(rs, func(a, b *Relation) int { return int(int64(a.ID) - int64(b.ID)) })
-}
-
-// Namespaces lists the schemas in the order of their ids.
-func (s *Snapshot) Namespaces() []*Namespace {
-	ns := slices.Collect(maps.Values(s.namespaces))
-	if s.scoped {
-		ns = slices.DeleteFunc(ns, func(n *Namespace) bool { return n.Database != s.database && n.ID >= FirstID })
-	}
-	slices.SortFunc(ns, func(a, b *Namespace) int { return int(int64(a.ID) - int64(b.ID)) })
-	return ns
-}
-
-// Namespace finds a schema.
-func (s *Snapshot) Namespace(name string) (*Namespace, bool) {
-	n, ok := s.namespaces[nameIn(s.database, name, "")]
-	return n, ok
-}
-
-// NamespaceByID returns a schema, or nil.
-func (s *Snapshot) NamespaceByID(id delta.RelationID) *Namespace {
-	for _, n := range s.namespaces {
-		if n.ID == id {
-			return n
-		}
-	}
-	return nil
 }
 
 // System returns an error if the relation is a system catalog, which users may not write.

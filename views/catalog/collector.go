@@ -96,20 +96,20 @@ func (c *Collector) add(r *Record, at log.Position) error {
 	return o.links.add(r, c.withoutPredecessor(r))
 }
 
-// withoutPredecessor returns r without its reference to the materialized view that it has replaced, if the new view's rows follow from its
-// inputs alone. The replaced view can then be pruned.
+// withoutPredecessor returns r without its references to the relations whose place it has taken, as far as it does not need them. An OID
+// needs no record, and a materialized view whose rows follow from its inputs alone does not need the view that it has replaced.
 func (c *Collector) withoutPredecessor(r *Record) *Record {
 	rel := r.Relation
-	if rel == nil || rel.Kind != MaterializedView {
-		return r
-	}
-	dependsOnPast := rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal
-	if dependsOnPast || c.readsExpiring(rel.Replaces, map[*object]bool{}) {
+	if rel == nil {
 		return r
 	}
 	alone := *r
 	alone.Relation = new(*rel)
-	alone.Relation.Replaces = 0
+	alone.Relation.InheritedOID = 0
+	dependsOnPast := rel.KeepsRows || rel.AppendOnly || rel.Final || rel.Temporal
+	if rel.Kind == MaterializedView && !dependsOnPast && !c.readsExpiring(rel.Replaces, map[*object]bool{}) {
+		alone.Relation.Replaces = 0
+	}
 	return &alone
 }
 

@@ -20,8 +20,12 @@ func collect(t *testing.T, records ...*Record) *Collector {
 	return c
 }
 
-func relation(id delta.RelationID, rel Relation) *Record { return &Record{ID: id, Relation: &rel} }
-func drop(id delta.RelationID) *Record                   { return &Record{ID: id, Dropped: true} }
+func relation(id delta.RelationID, rel Relation) *Record {
+	rel.ID = id
+	return &Record{ID: id, Relation: &rel}
+}
+
+func drop(id delta.RelationID) *Record { return &Record{ID: id, Dropped: true} }
 
 func TestCollectorKeepsWhatAReplayNeeds(t *testing.T) {
 	const a, b, c, enum = 20000, 20010, 20020, 1_100_000_000
@@ -41,6 +45,7 @@ func TestCollectorKeepsWhatAReplayNeeds(t *testing.T) {
 		"a name that is used again":         {[]*Record{function(a, "f", ""), drop(a), function(b, "f", "")}, ids{a}},
 		"a name that is swapped":            {[]*Record{first, relation(b, Relation{Name: "t"}), last}, ids{a}},
 		"a replaced view":                   {[]*Record{relation(a, Relation{}), drop(a), successor}, ids{a}},
+		"a view whose OID lives on":         {[]*Record{relation(a, Relation{}), drop(a), relation(b, Relation{Kind: MaterializedView, Replaces: a, InheritedOID: a})}, ids{a}},
 		"a view with parts":                 {[]*Record{relation(a, Relation{Stage: &Stage{Parts: []ViewPart{{ID: b}}}}), drop(a)}, ids{a, b}},
 		"a load that has failed":            {[]*Record{{ID: a, Topic: created}, {ID: a, Topic: dropped}}, ids{a}},
 

@@ -6,7 +6,7 @@ import (
 )
 
 // This file resolves the OIDs of composite types: those of CREATE TYPE … AS, and the row types of relations. A row type's OID is computed
-// from its relation's id. The OID of a composite type or an enum is even, and the next odd number is its array type.
+// from its relation's OID. The OID of a composite type or an enum is even, and the next odd number is its array type.
 
 // IsComposite reports whether the type was created by CREATE TYPE … AS (…).
 func (t *UserType) IsComposite() bool { return t.Fields != nil }
@@ -19,7 +19,7 @@ func (r *Relation) RowType() row.Type {
 			fields = append(fields, row.Field{Name: c.Name, Type: c.Type, Collation: c.Collation})
 		}
 	}
-	return row.CompositeOf(row.CompositeOID(uint32(r.ID)), r.Name, fields)
+	return row.CompositeOf(row.CompositeOID(uint32(r.OID())), r.Name, fields)
 }
 
 // HasRowType reports whether the relation's name is also that of a type.
@@ -28,10 +28,10 @@ func (r *Relation) HasRowType() bool {
 }
 
 // RelationOfType returns the relation whose row type, or the array of whose row type, has the OID. It returns nil if there is none. A table
-// that was rewritten under another id is also returned for its earlier row types.
+// that got another OID when an earlier release rewrote it is also returned for its earlier row types, which stored routines may have.
 func (s *Snapshot) RelationOfType(oid TypeRef) *Relation {
 	for id := delta.RelationID(row.CompositeClass(oid)); id != 0; id = s.successors.at(id) {
-		if r, ok := s.ByID(id); ok {
+		if r, ok := s.ByOID(id); ok {
 			return r
 		}
 	}
@@ -65,11 +65,11 @@ func (s *Snapshot) ResolveType(oid TypeRef) row.Type {
 	return t
 }
 
-// CurrentType returns the present OID of a type. It differs from oid only for the row type, or its array, of a relation that has been
-// rewritten under a new id.
+// CurrentType returns the present OID of a type. It differs from oid only for the row type, or its array, of a relation that an earlier
+// release has rewritten.
 func (s *Snapshot) CurrentType(oid TypeRef) TypeRef {
 	if r := s.RelationOfType(oid); r != nil {
-		return row.CompositeOID(uint32(r.ID)) | oid&1
+		return row.CompositeOID(uint32(r.OID())) | oid&1
 	}
 	return oid
 }

@@ -27,6 +27,8 @@ type Database struct {
 	Ctype string `json:"ctype,omitempty"`
 	// Extensions are the extensions that CREATE EXTENSION has named. Their functions exist even without that statement.
 	Extensions []string `json:"extensions,omitempty"`
+	// WithoutPublic says that it has dropped or renamed the built-in schema public. It may have a schema of its own under that name.
+	WithoutPublic bool `json:"without_public,omitempty"`
 	Access
 }
 
@@ -107,13 +109,9 @@ func isSharedSchema(schema string) bool {
 // key returns the name under which the snapshot indexes the relation.
 func (r *Relation) key() qualifiedName { return nameIn(r.Database, r.Schema, r.Name) }
 
-func (n *Namespace) key() qualifiedName { return nameIn(n.Database, n.Name, "") }
-
-// nameIn returns the key of a relation, or of a schema if relation is empty. All databases share the system schemas. They also share the
-// definition of the schema public, but each has its own relations in it.
+// nameIn returns the key of a relation, or of a schema if relation is empty. All databases share the system schemas.
 func nameIn(database delta.RelationID, schema, relation string) qualifiedName {
-	isPublicSchemaItself := relation == "" && schema == "public"
-	if isSharedSchema(schema) || isPublicSchemaItself {
+	if isSharedSchema(schema) {
 		database = 0
 	}
 	return qualifiedName{database, schema, relation}

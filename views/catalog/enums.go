@@ -63,6 +63,7 @@ func (e *Enums) define(t *UserType, version uint64) *row.Enum {
 // older definition may share them.
 func (e Enums) BindRelation(r *Relation) {
 	r.Enums = e
+	r.HasAddedFields = slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Type.HasAddedField() })
 	if !r.mentions(`"`+routineQualifier) && !r.mentions(userTypeStart) {
 		r.Enums.snapshot = nil
 	}

@@ -158,7 +158,8 @@ func hasChangedLabel(before, after []row.Label) bool {
 // readsSameValue reports whether a query reads the same value from a stored row under two definitions of a column. It ignores defaults and
 // constraints, which concern only new rows.
 func readsSameValue(a, b Column) bool {
-	return a.Name == b.Name && a.Type.OID == b.Type.OID && a.Hidden == b.Hidden && a.Collation == b.Collation && reflect.DeepEqual(a.Before, b.Before)
+	sameType := a.Type.OID == b.Type.OID && (!b.Type.HasAddedField() || a.Type.SameFields(b.Type))
+	return a.Name == b.Name && sameType && a.Hidden == b.Hidden && a.Collation == b.Collation && reflect.DeepEqual(a.Before, b.Before)
 }
 
 // Vacated returns the last Position at which the name of r stopped naming a relation, because that relation was dropped, renamed or

@@ -78,7 +78,7 @@ func listKeys(r *Record) []wordHash {
 	if rel == nil {
 		return keys
 	}
-	rowType := delta.RelationID(row.CompositeOID(uint32(r.ID)))
+	rowType := delta.RelationID(row.CompositeOID(uint32(rel.OID())))
 	keys = append(keys, wordOfID("", rowType), wordOfID("", rowType+1))
 	// A relation needs its Rejected relation, its successor, through which its row type is found, and the tables whose foreign keys could
 	// refuse its deletes.

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -241,8 +242,8 @@ type Relation struct {
 	// Query is the SQL text of a view; DependsOn the relations it reads.
 	Query     string             `json:"query,omitempty"`
 	DependsOn []delta.RelationID `json:"depends_on,omitempty"`
-	// Respelled is the earlier version whose Query had the same meaning, before a type or a label in it was renamed. It is 0 if there is
-	// none.
+	// Respelled is the earliest version whose Query is known to have had the same meaning, although names in it may have changed since. It
+	// is 0 if there is none.
 	Respelled uint64 `json:"respelled,omitempty"`
 	// EarlierTypes is set only in a checkpoint. It has the types that Query knows under other names than they have since got.
 	EarlierTypes map[delta.RelationID]*UserType `json:"earlier_types,omitempty"`
@@ -274,6 +275,8 @@ type Relation struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// Enums are the enums that the relation's types are bound to, and that its expressions name.
 	Enums Enums `json:"-"`
+	// HasAddedFields says that the type of a column has gained attributes, which stored rows may lack. It is set with Enums.
+	HasAddedFields bool `json:"-"`
 	// Temporal is set for a materialized view that joins events with a table as it was when they arrived, or that reads late rows.
 	Temporal bool `json:"temporal,omitempty"`
 	// Partitioner is Placement.Partitioner of a sharded stream. Earlier releases stored the option partitioner, and ignored it.
@@ -289,6 +292,8 @@ type Relation struct {
 	// Replaces is the relation whose place this relation has taken because the rows had to be rewritten, for example for another key or
 	// type. The topic's earlier records belong to that relation.
 	Replaces delta.RelationID `json:"replaces,omitempty"`
+	// InheritedOID is the OID of the relation whose place it has taken, or 0: see OID.
+	InheritedOID delta.RelationID `json:"oid,omitempty"`
 	// Starts are the start offsets of the topic's partitions at the time when the relation was declared over existing records. Its rows
 	// begin there.
 	Starts []int64 `json:"starts,omitempty"`
@@ -315,6 +320,9 @@ type Relation struct {
 	Security
 	Timing
 }
+
+// OID is the number by which SQL knows the relation. ID names its stored rows, and so changes when they are rewritten, while the OID stays.
+func (r *Relation) OID() delta.RelationID { return cmp.Or(r.InheritedOID, r.ID) }
 
 // Class returns the class of objects whose privileges apply to the relation.
 func (r *Relation) Class() Class {

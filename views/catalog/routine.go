@@ -34,8 +34,10 @@ type Routine struct {
 	Database delta.RelationID `json:"database,omitempty"`
 	Schema   string           `json:"schema"`
 	Name     string           `json:"name"`
-	Kind     RoutineKind      `json:"kind"`
-	Params   []Param          `json:"params,omitempty"`
+	// FirstSchema is the name that its schema had before that was renamed, or "". Plans keep that name, because checkpoints depend on it.
+	FirstSchema string      `json:"first_schema,omitempty"`
+	Kind        RoutineKind `json:"kind"`
+	Params      []Param     `json:"params,omitempty"`
 	// Result is record for a routine with several output parameters.
 	Result TypeRef `json:"result"`
 	Set    bool    `json:"set,omitempty"`

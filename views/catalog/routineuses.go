@@ -6,8 +6,8 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 )
 
-// BodyUses are the objects that a RETURN or BEGIN ATOMIC body depends on, besides the routines that it calls. They cannot be renamed
-// while the routine exists, so their names identify them, also across a rewrite of a table.
+// BodyUses are the objects that a RETURN or BEGIN ATOMIC body depends on, besides the routines that it calls. Only their schemas
+// can be renamed while the routine exists, so their names identify them, also across a rewrite of a table.
 type BodyUses struct {
 	Relations []RelationUse      `json:"relations,omitempty"`
 	Types     []delta.RelationID `json:"types,omitempty"`
@@ -47,7 +47,7 @@ func (s *Snapshot) RelationsUsedBy(r *Routine) (list []*Relation) {
 	}
 	for _, p := range r.Params {
 		for _, id := range (&Column{Default: p.Default}).Uses() {
-			add(s.ByID(id))
+			add(s.ByOID(id))
 		}
 	}
 	return list

@@ -68,7 +68,7 @@ func (c *Catalog) forgetCounter(before, after *Relation) {
 	}
 }
 
-// regclassPattern matches a relation in the text of a default. The text has the relation's id, so that the relation can be renamed.
+// regclassPattern matches a relation in the text of a default. The text has the relation's OID, so that the relation can be renamed.
 var regclassPattern = regexp.MustCompile(`'([0-9]+)'::regclass`)
 
 // NextValue is the default of a column whose values come from a sequence.

@@ -56,7 +56,7 @@ func (s *Snapshot) PartsOf(view *Relation) (parts []*Relation) {
 	for _, p := range view.Stage.Parts {
 		part := *view
 		part.ID = p.ID
-		part.PartOf = view.ID
+		part.PartOf, part.InheritedOID = view.ID, 0
 		part.Columns = p.Columns
 		part.Key = p.Key
 		part.Spread = p.Spread

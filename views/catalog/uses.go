@@ -22,6 +22,7 @@ const (
 	inForeignKey                // a foreign key refers to it
 	asOwner                     // a column owns it, a sequence
 	inDefault                   // a column's default names it
+	asOID                       // it has taken over the OID
 	// These two kinds use no relation, so their use.of is 0.
 	usesPolicies
 	usesTime
@@ -40,6 +41,9 @@ func (r *Relation) listUses() (uses []use) {
 		return uses
 	}
 	add(inQuery, r.DependsOn...)
+	if r.InheritedOID != 0 {
+		add(asOID, r.InheritedOID)
+	}
 	if r.Of != 0 {
 		add(asRejected, r.Of)
 	}
@@ -72,6 +76,14 @@ func (s *Snapshot) listUsers(kind useKind, of delta.RelationID) []*Relation {
 	return slices.Collect(users.all())
 }
 
+// ByOID finds a relation by its OID, or else by its id. While a statement rewrites a table, it finds the successor.
+func (s *Snapshot) ByOID(oid delta.RelationID) (*Relation, bool) {
+	if heirs := s.listUsers(asOID, oid); heirs != nil {
+		return heirs[len(heirs)-1], true
+	}
+	return s.ByID(oid)
+}
+
 // Dependents lists the relations whose query reads id, and its Rejected relation.
 func (s *Snapshot) Dependents(id delta.RelationID) []*Relation {
 	list := append(s.listUsers(inQuery, id), s.listUsers(asRejected, id)...)
@@ -101,8 +113,8 @@ func (s *Snapshot) OwnerOf(sequence delta.RelationID) (r *Relation, column int, 
 	return owners[0], slices.IndexFunc(owners[0].Columns, func(c Column) bool { return slices.Contains(c.Owns, sequence) }), true
 }
 
-// Users lists the tables with a column whose default names a relation.
-func (s *Snapshot) Users(id delta.RelationID) []*Relation { return s.listUsers(inDefault, id) }
+// Users lists the tables with a column whose default names the relation of an OID.
+func (s *Snapshot) Users(oid delta.RelationID) []*Relation { return s.listUsers(inDefault, oid) }
 
 // WithPolicies is Relations restricted to the relations that have a row security policy.
 func (s *Snapshot) WithPolicies() []*Relation {

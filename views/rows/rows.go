@@ -126,9 +126,15 @@ func DecodeBorrowed(rel *catalog.Relation, encoded []byte, into row.Row) (row.Ro
 	return Widen(rel, r[:min(len(r), len(rel.Columns))])
 }
 
-// Widen appends the values of the columns that were added to rel after r was written. A nil row stays nil. r is not changed, but the result
-// may share its memory.
+// Widen supplies the values of the columns that were added to rel after r was written, and of the attributes that were added to their
+// types. A nil row stays nil. r is not changed, but the result may share its memory.
 func Widen(rel *catalog.Relation, r row.Row) (row.Row, error) {
+	if rel.HasAddedFields {
+		r = slices.Clone(r)
+		for i := range min(len(r), len(rel.Columns)) {
+			r[i] = row.Widen(rel.Columns[i].Type, r[i])
+		}
+	}
 	if r == nil || len(r) == len(rel.Columns) {
 		return r, nil
 	}
