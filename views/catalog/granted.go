@@ -75,8 +75,14 @@ func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
 		same, replaced, dropped := old.byID.at(r.ID), old.byID.at(rel.Replaces), committed.byID.at(rel.Replaces)
 		before := cmp.Or(same, replaced, dropped, &Relation{})
 		rel.dateAccess(before, at)
-		if before.ID != 0 && before.Schema != rel.Schema {
-			rel.noteMove(committed.namespaces[nameIn(before.Database, before.Schema, "")], at)
+		then := old
+		if before == dropped && same == nil {
+			then = committed
+		}
+		// A schema that has only been renamed keeps its id, and its old name is free.
+		from, to := then.namespaceIn(before.Database, before.Schema), s.namespaceIn(rel.Database, rel.Schema)
+		if from != nil && to != nil && from.ID != to.ID {
+			rel.noteMove(from, at)
 		}
 		if earlier := c.mu.topics[rel.Topic].declared; before.ID == 0 && earlier != nil && rel.IsTableOrStream() && rel.isNarrowerThan(earlier) {
 			rel.NarrowedAt = at
@@ -100,8 +106,12 @@ func (r *Relation) dateAccess(before *Relation, at log.Position) {
 	r.Columns = slices.Clone(r.Columns)
 	for i := range r.Columns {
 		var was ACL
-		if i < len(before.Columns) {
-			was = before.Columns[i].ACL
+		place := i
+		if r.Kind == MaterializedView && r.ID != before.ID { // A replacement may have its columns in other places.
+			place = before.ColumnIndex(r.Columns[i].Name)
+		}
+		if place >= 0 && place < len(before.Columns) {
+			was = before.Columns[place].ACL
 		}
 		r.Columns[i].ACL = r.Columns[i].ACL.dated(was, Select, at)
 	}
@@ -132,13 +142,9 @@ func (r *Relation) isNarrowerThan(earlier *Relation) bool {
 	return !earlier.NarrowedAt.IsZero() || slices.ContainsFunc(earlier.Columns, func(c Column) bool { return !c.Hidden && r.ColumnIndex(c.Name) < 0 })
 }
 
-// noteMove adds a move from a schema, which is nil if the same append has created it.
+// noteMove adds a move from a schema.
 func (d *Dates) noteMove(from *Namespace, at log.Position) {
-	move := Move{At: at}
-	if from != nil {
-		move.From = from.ID
-	}
-	d.Moves = slices.Concat(d.Moves, []Move{move})
+	d.Moves = slices.Concat(d.Moves, []Move{{From: from.ID, At: at}})
 	if len(d.Moves) > maxRemembered {
 		d.Moves = d.Moves[1:]
 		d.Moves[0].From = 0

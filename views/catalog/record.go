@@ -106,7 +106,7 @@ func ParseTopicID(s string) (id log.TopicID, err error) {
 // DiffersOnlyInAccess reports whether two versions of a relation are equal apart from their owners, privileges and comments.
 func (r *Relation) DiffersOnlyInAccess(other *Relation) bool {
 	rest := *r
-	rest.Version, rest.Comment, rest.Access = other.Version, other.Comment, other.Access
+	rest.Version, rest.Respelled, rest.Comment, rest.Access = other.Version, other.Respelled, other.Comment, other.Access
 	mine, err := json.Marshal(&rest)
 	if err != nil {
 		return false
