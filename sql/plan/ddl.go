@@ -143,6 +143,14 @@ type CreateSchema struct {
 
 func (*CreateSchema) Tag() string { return "CREATE SCHEMA" }
 
+// RenameSchema is ALTER SCHEMA ... RENAME TO.
+type RenameSchema struct {
+	definition
+	From, To string
+}
+
+func (*RenameSchema) Tag() string { return "ALTER SCHEMA" }
+
 // Comment is COMMENT ON a relation, one of its columns (Column -1: none), an index or constraint of it, or a schema.
 type Comment struct {
 	definition

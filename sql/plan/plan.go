@@ -26,7 +26,7 @@ type Node interface {
 type Column struct {
 	Name string
 	Type row.Type
-	// Relation and Attribute name the table column that this one is, for RowDescription; zero for an expression.
+	// Relation, an OID, and Attribute name the table column that this one is, for RowDescription; zero for an expression.
 	Relation  uint32
 	Attribute int16
 	// Collation is that of a text or an array of texts: "" for the default, or Indeterminate.

@@ -237,7 +237,7 @@ func (f *frame) bindArguments(args []row.Value) error {
 	if e := f.firing; e != nil {
 		t, r, text := e.Trigger, e.Relation, row.NewText
 		copy(f.ctx.Params[next:], []row.Value{e.New, e.Old, text(t.Name), text(string(t.Timing)), text(t.Level()), text(e.Event.Name()),
-			row.NewInt(int64(r.ID)), text(r.Name), text(r.Name), text(r.Schema), row.NewInt(int64(len(t.Args))), textArray(t.Args)})
+			row.NewInt(int64(r.OID())), text(r.Name), text(r.Name), text(r.Schema), row.NewInt(int64(len(t.Args))), textArray(t.Args)})
 		f.vars[next].Type, f.vars[next+1].Type = f.fn.Result, f.fn.Result
 	} else if next < len(f.vars) && f.program.Vars[next].Name == "$0" {
 		f.vars[next].declare(f.fn.Result)

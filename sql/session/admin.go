@@ -65,7 +65,7 @@ func (s *Session) procedures() *admin.Procedures {
 
 // relationOf finds the relation that a function's regclass argument names.
 func (s *Session) relationOf(id delta.RelationID) (*catalog.Relation, error) {
-	rel, ok := s.snapshot().ByID(id)
+	rel, ok := s.snapshot().ByOID(id)
 	isVisible := ok && (rel.Kind == catalog.System || rel.Database == s.snapshot().Within())
 	if !isVisible {
 		return nil, errs.SQL(codes.UndefinedTable, "relation with OID %d does not exist", id)

@@ -235,7 +235,7 @@ func (s *Session) verifyView(id delta.RelationID) (_ row.Value, err error) {
 		return row.Null, err
 	}
 	defer func() { err = errors.Join(err, held.Release()) }()
-	committed, ok := held.Value.Catalog.ByID(id)
+	committed, ok := held.Value.Catalog.ByID(rel.ID)
 	if !ok {
 		return row.Null, errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has no committed rows to verify", rel.Name)
 	}

@@ -103,9 +103,9 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 	columns := make([]sql.Column, len(st.Columns))
 	for i, col := range st.Columns {
 		c := st.Table.Columns[col]
-		columns[i] = sql.Column{Name: c.Name, Type: c.Type, Table: uint32(st.Table.ID), Attribute: int16(col + 1)}
+		columns[i] = sql.Column{Name: c.Name, Type: c.Type, Table: uint32(st.Table.OID()), Attribute: int16(col + 1)}
 	}
-	c := &copyProgress{relation: st.Table.ID}
+	c := &copyProgress{relation: st.Table.OID()}
 	s.copyProgress.Store(c)
 	statement := ctx
 	r.copy = &sql.Copy{In: true, Format: format, Columns: columns, Bytes: &c.bytes,

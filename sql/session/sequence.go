@@ -27,7 +27,7 @@ func (s *Session) sequenceFunction(function string, args []row.Value) (v row.Val
 	default:
 		return row.Null, false, nil
 	}
-	rel, found := s.snapshot().ByID(delta.RelationID(args[0].Int()))
+	rel, found := s.snapshot().ByOID(delta.RelationID(args[0].Int()))
 	if !found {
 		return row.Null, true, errs.SQL(codes.UndefinedTable, "could not open relation with OID %d", args[0].Int())
 	}
