@@ -127,8 +127,8 @@ func (b *Binder) UserCollation(path []string) *catalog.UserType { return b.a.use
 // qualifyCollations gives the users' collations in a traced text their schemas.
 func (a *analyzer) qualifyCollations(t *textedit.Editor) {
 	for _, u := range a.trace.types {
-		if i, ok := t.Index(u.at); ok && u.named != nil && u.named.Locale != "" && i+1 < len(t.Tokens) { // the location is that of COLLATE
-			t.Name(t.Tokens[i+1].Start, parse.QuoteName(u.named.Schema)+"."+parse.QuoteName(u.named.Name))
+		if u.named != nil && u.named.Locale != "" {
+			t.Name(u.nameAt(t), parse.QuoteName(u.named.Schema)+"."+parse.QuoteName(u.named.Name))
 		}
 	}
 }

@@ -44,6 +44,7 @@ func (a *analyzer) toComposite(r *expr.Record, to row.Type, ctx expr.CastContext
 	if len(fields) != len(r.Fields) {
 		return nil, a.at(loc, errs.SQL(codes.CannotCoerce, "cannot cast type record to %s", to).WithDetail("Input has %d columns instead of %d.", len(r.Fields), len(fields)))
 	}
+	a.trace.composite(r, to)
 	out := &expr.Record{Fields: make([]expr.Expr, len(fields)), Typ: to}
 	for i := 0; i < len(fields) && err == nil; i++ {
 		out.Fields[i], err = a.coerce(r.Fields[i], fields[i].Type, max(ctx, expr.Assignment), loc, "")

@@ -8,7 +8,6 @@ import (
 	pg "github.com/pganalyze/pg_query_go/v6"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -66,7 +65,7 @@ func (c Change) Follow(b *Bound) (_ string, err error) {
 func (b *Bound) MeansThe(same Text, in *catalog.Snapshot) error {
 	other, err := same.Bind(in)
 	if err == nil && !slices.Equal(b.resolved(), other.resolved()) {
-		err = errs.New(errs.Invalid, "a name in it would mean another column")
+		err = errOtherColumn
 	}
 	return err
 }
@@ -103,7 +102,9 @@ func (c Change) respell(b *Bound, t *textedit.Editor, how spelling) {
 			}
 		case *pg.RangeFunction:
 			if is(windowRelation(n)) && c.moved() {
-				bare[windowRelation(n).Location] = true
+				// The argument of lookup() is the entry itself, under the alias of the call.
+				_, isEntry := markedScans[parse.LastName(windowCall(n).Funcname)]
+				bare[windowRelation(n).Location] = !isEntry
 				c.window(t, n)
 			}
 		case *pg.ResTarget:

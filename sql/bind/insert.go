@@ -389,7 +389,7 @@ func someColumns(r *catalog.Relation, indexes []int) []plan.Column {
 	out := make([]plan.Column, len(indexes))
 	for i, at := range indexes {
 		c := r.Columns[at]
-		out[i] = plan.Column{Name: c.Name, Type: c.Type, Relation: uint32(r.ID), Attribute: int16(at + 1)}
+		out[i] = plan.Column{Name: c.Name, Type: c.Type, Relation: uint32(r.OID()), Attribute: int16(at + 1)}
 	}
 	return out
 }

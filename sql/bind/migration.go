@@ -112,7 +112,7 @@ func judgeType(was, is *catalog.UserType) Verdict {
 		return !slices.ContainsFunc(is.Labels, func(now row.Label) bool { return now.Number == l.Number && now.Name == l.Name })
 	}
 	switch {
-	case slices.ContainsFunc(was.Labels, isRenamed), was.Domain != nil && !was.AdmitsTheSame(is):
+	case slices.ContainsFunc(was.Labels, isRenamed), len(was.Fields) != len(is.Fields), was.Domain != nil && !was.AdmitsTheSame(is):
 		return Changed
 	case !was.AdmitsTheSame(is):
 		return AdmitsMore
@@ -144,7 +144,7 @@ func (m Migration) judgeRoutines(view *catalog.Relation) (verdict Verdict) {
 	for _, id := range RoutinesOf(m.Before, view) {
 		reach := PureReachOf(m.Before, m.Before.Routine(id))
 		for was := range reach.Callees {
-			if is := m.After.Routine(was.ID); is == nil || is != was && !was.SameBehavior(is) {
+			if is := m.After.Routine(was.ID); is == nil || is != was && !m.computesAlike(was, is) {
 				return Changed
 			}
 		}
@@ -159,6 +159,17 @@ func (m Migration) judgeRoutines(view *catalog.Relation) (verdict Verdict) {
 		}
 	}
 	return verdict
+}
+
+// computesAlike reports whether two versions of a routine differ in no more than notes, privileges and the names of schemas. Those names
+// change only if the routine reaches the same objects by them.
+func (m Migration) computesAlike(was, is *catalog.Routine) bool {
+	moved := *was
+	moved.Schema, moved.FirstSchema = is.Schema, is.FirstSchema
+	if was.StandardBody != "" && is.StandardBody != "" && numberedBody(was, m.Before) == numberedBody(is, m.After) {
+		moved.Body, moved.StandardBody, moved.Uses = is.Body, is.StandardBody, is.Uses
+	}
+	return moved.SameBehavior(is)
 }
 
 // mayUse reports whether the routines name a type, or a type or relation that contains it.

@@ -68,10 +68,8 @@ func PrintedBody(r *catalog.Routine, in *catalog.Snapshot) string {
 	if catalog.CalledIn(r.StandardBody) == nil {
 		return r.StandardBody
 	}
-	o := sealedOptions(in, r)
-	o.Stored = true
 	body := ""
-	if err := traceBody(r, o, func(a *analyzer) { body += " " + cmp.Or(a.withConversions(), strings.TrimSpace(a.st.Text())) + ";\n" }); err != nil {
+	if err := traceStoredBody(r, in, func(a *analyzer) { body += " " + cmp.Or(a.withConversions(), strings.TrimSpace(a.st.Text())) + ";\n" }); err != nil {
 		return r.StandardBody
 	}
 	return StandardForm(body, strings.HasPrefix(r.StandardBody, "BEGIN"))

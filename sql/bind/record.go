@@ -26,7 +26,9 @@ func (a *analyzer) record(s *scope, x *pg.RowExpr, in place) (expr.Expr, error) 
 	for i, e := range values {
 		fields[i] = a.fieldFor(row.FieldName(i), e)
 	}
-	return &expr.Record{Fields: values, Typ: row.RecordOf(fields)}, nil
+	r := &expr.Record{Fields: values, Typ: row.RecordOf(fields)}
+	a.trace.row(r, x.Location)
+	return r, nil
 }
 
 // fieldFor describes a field that holds e. An untyped literal stays so until the record is used, but as a field it is a text.

@@ -185,7 +185,8 @@ func StoredName(r *catalog.Routine) string {
 // funcOf makes a routine callable. The name has the schema, so that no planner takes it for a built-in function.
 func funcOf(fn *routine.Function) *expr.Func {
 	r := fn.Def
-	f := &expr.Func{OID: row.OID(r.ID), Name: parse.QuoteName(r.Schema) + "." + r.Name, Ret: fn.Result.OID, Volat: volatilities[r.Volatility], Strict: r.Strict,
+	name := parse.QuoteName(cmp.Or(r.FirstSchema, r.Schema)) + "." + r.Name
+	f := &expr.Func{OID: row.OID(r.ID), Name: name, Ret: fn.Result.OID, Volat: volatilities[r.Volatility], Strict: r.Strict,
 		Routine: &expr.Routine{StoredName: StoredName(r), Sealed: fn.Seals, Collation: fn.Collation}}
 	if fn.Collation != "" { // a circuit tells its expressions apart by their text
 		f.Name += " COLLATE " + parse.QuoteName(fn.Collation)

@@ -87,7 +87,7 @@ func relationItem(r *catalog.Relation, alias string) *item {
 func relationColumns(r *catalog.Relation) []plan.Column {
 	cols := make([]plan.Column, len(r.Columns))
 	for i, c := range r.Columns {
-		cols[i] = plan.Column{Name: c.Name, Type: c.Type, Relation: uint32(r.ID), Attribute: int16(i + 1), Collation: c.Collation}
+		cols[i] = plan.Column{Name: c.Name, Type: c.Type, Relation: uint32(r.OID()), Attribute: int16(i + 1), Collation: c.Collation}
 	}
 	return cols
 }

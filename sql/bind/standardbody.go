@@ -2,6 +2,7 @@ package bind
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	pg "github.com/pganalyze/pg_query_go/v6"
@@ -35,6 +36,32 @@ func StandardForm(body string, atomic bool) string {
 		return "BEGIN ATOMIC\n" + body + "END"
 	}
 	return "RETURN" + strings.TrimSuffix(strings.TrimPrefix(body, " SELECT"), ";\n")
+}
+
+// editedBody returns such a body after the edits of each statement. It returns r.Body if that does not bind.
+func editedBody(r *catalog.Routine, in *catalog.Snapshot, edit func(*analyzer, *textedit.Editor)) string {
+	text, err := textedit.New(r.Body)
+	if err != nil || traceStoredBody(r, in, func(a *analyzer) { edit(a, text) }) != nil {
+		return r.Body
+	}
+	return text.Apply(0, len(r.Body))
+}
+
+// numberedBody returns such a body with the ids of users' types and collations in the place of their names.
+func numberedBody(r *catalog.Routine, in *catalog.Snapshot) string {
+	return editedBody(r, in, func(a *analyzer, t *textedit.Editor) {
+		for _, u := range a.trace.types {
+			if u.named != nil {
+				t.Name(u.nameAt(t), strconv.FormatUint(uint64(u.named.ID), 10))
+			}
+		}
+	})
+}
+
+func traceStoredBody(r *catalog.Routine, in *catalog.Snapshot, visit func(*analyzer)) error {
+	o := sealedOptions(in, r)
+	o.Stored = true
+	return traceBody(r, o, visit)
 }
 
 // traceBody binds each statement of a body with a trace.

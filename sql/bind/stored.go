@@ -192,9 +192,43 @@ func (b *Bound) named(u use) bool {
 	return last != nil && last.Sval == u.name
 }
 
-// Reads reports whether the text reads a column of a relation.
+// Reads reports whether the text needs a column of a relation. It does not need every column of a whole row: see ignores.
 func (b *Bound) Reads(r *catalog.Relation, column int) bool {
+	return slices.ContainsFunc(b.a.trace.uses, func(u use) bool { return u.of(r) && u.place() == column && !b.ignores(u) })
+}
+
+// Sees is Reads for a text whose result may depend on a column in any way.
+func (b *Bound) Sees(r *catalog.Relation, column int) bool {
 	return slices.ContainsFunc(b.a.trace.uses, func(u use) bool { return u.of(r) && u.place() == column })
+}
+
+// functionsOfAnyRow take rows of any type, and return no row.
+var functionsOfAnyRow = []string{"to_json", "to_jsonb", "row_to_json", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg",
+	"json_build_array", "jsonb_build_array", "json_build_object", "jsonb_build_object", "count", "concat", "concat_ws", "format"}
+
+// ignores reports whether a column is read only as part of a whole row that could do without it: the argument of one of functionsOfAnyRow,
+// of a cast to text or of IS NULL, or a row from which another field is taken.
+func (b *Bound) ignores(u use) (ignores bool) {
+	if !slices.Contains(b.a.trace.wholeRows, u.at) {
+		return false
+	}
+	isRow := func(n *pg.Node) bool { return n.GetColumnRef() != nil && n.GetColumnRef().Location == u.at }
+	b.walk(func(m protoreflect.Message) {
+		switch n := m.Interface().(type) {
+		case *pg.FuncCall:
+			isBuiltin := b.a.called[n.Location] == nil
+			ignores = ignores || isBuiltin && slices.Contains(functionsOfAnyRow, parse.LastName(n.Funcname)) && slices.ContainsFunc(n.Args, isRow)
+		case *pg.TypeCast:
+			oid, _ := BuiltinType(parse.Names(n.TypeName.Names))
+			ignores = ignores || isRow(n.Arg) && isPlainText(row.T(oid))
+		case *pg.NullTest:
+			ignores = ignores || isRow(n.Arg)
+		case *pg.A_Indirection:
+			field := n.Indirection[0].GetString_()
+			ignores = ignores || isRow(n.Arg) && field != nil && field.Sval != u.name
+		}
+	})
+	return ignores
 }
 
 // ReadsWholeRows reports whether the text's result has whatever columns a relation has.
@@ -207,7 +241,7 @@ func (b *Bound) GroupsByKeyOf(r *catalog.Relation) bool { return slices.Contains
 
 // Names reports whether the text names a relation, in FROM or in a regclass literal.
 func (b *Bound) Names(r *catalog.Relation) bool {
-	return slices.Contains(b.a.dependencies(b.a.st.Tree), r.ID) || slices.Contains(catalog.RegclassesIn(*b.text.SQL), r.ID)
+	return slices.Contains(b.a.dependencies(b.a.st.Tree), r.ID) || slices.Contains(catalog.RegclassesIn(*b.text.SQL), r.OID())
 }
 
 // UsesType reports whether the text names a user's type, or has a literal of it.

@@ -20,7 +20,7 @@ func (a *analyzer) systemColumn(it *item, name string, depth int, loc int32) exp
 	number := func(n int64, t row.OID) expr.Expr { return &expr.Const{Value: row.NewInt(n), Typ: row.T(t)} }
 	switch name {
 	case "tableoid":
-		return a.ifPresent(it, depth, loc, number(int64(r.ID), row.Oid))
+		return a.ifPresent(it, depth, loc, number(int64(r.OID()), row.Oid))
 	case "xmax":
 		if it.updated != nil {
 			return &expr.Case{Whens: []expr.When{{Cond: plan.Raise(it.updated, depth), Then: number(lockingXID, row.XID)}}, Else: number(0, row.XID), Typ: row.T(row.XID)}

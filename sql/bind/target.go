@@ -82,6 +82,9 @@ func origin(s *scope, e expr.Expr) (relation uint32, attribute int16) {
 func (a *analyzer) star(s *scope, rt *pg.ResTarget, in place) (out []target, ok bool, err error) {
 	if rt.Val.GetAIndirection() != nil || a.starredVariable(s, rt.Val.GetColumnRef()) != nil {
 		names, values, ok, err := a.expandedRow(s, rt.Val, in)
+		if ok && rt.Val.GetAIndirection() != nil {
+			a.trace.rowStar(rt.Location, names)
+		}
 		for i, e := range values {
 			c := plan.Column{Name: names[i], Type: e.Type(), Collation: a.collationOf(e).ofColumn(e.Type())}
 			out = append(out, target{expr: e, col: c, loc: parse.Location(rt.Val)})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/bind/textedit"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/parse"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -23,6 +24,14 @@ type trace struct {
 	stars map[int32]string
 	// unnamed are the locations of the stars whose columns cannot be written out.
 	unnamed []int32
+	// openStars are the columns of each * that the canonical form keeps, and rowStars the fields of each (value).*, by location.
+	openStars map[int32]string
+	rowStars  map[int32][]string
+	// wholeRows are the locations of the references to whole rows.
+	wholeRows []int32
+	// rows are the locations of ROW(…), and composites the types that those have been converted to.
+	rows       map[*expr.Record]int32
+	composites map[int32]row.Type
 	// outputs are the positions in the select list of the output names in GROUP BY, ORDER BY and DISTINCT ON, by location.
 	outputs map[int32]int
 	// literals are the relations that regclass literals name, by location.
@@ -39,7 +48,8 @@ type trace struct {
 
 func newTrace() *trace {
 	return &trace{entries: []entry{{at: -1}}, stars: map[int32]string{}, outputs: map[int32]int{}, literals: map[int32]*catalog.Relation{},
-		typed: map[int32]row.Type{}, converted: map[*pg.Node]row.Type{}}
+		typed: map[int32]row.Type{}, converted: map[*pg.Node]row.Type{}, openStars: map[int32]string{}, rowStars: map[int32][]string{},
+		rows: map[*expr.Record]int32{}, composites: map[int32]row.Type{}}
 }
 
 // entry is an item of FROM. Entry 0 is the relation that a stored expression belongs to.
@@ -51,7 +61,7 @@ type entry struct {
 // use is a read of a column. A * or a whole row has one for each column.
 type use struct {
 	entry int
-	// column counts from 1. relation and column are zero for a column of a subquery, a function or USING.
+	// relation is an OID, and column counts from 1. relation and column are zero for a column of a subquery, a function or USING.
 	relation delta.RelationID
 	column   int
 	name     string // as the entry offers it
@@ -63,6 +73,14 @@ type typeUse struct {
 	at      int32
 	named   *catalog.UserType
 	literal *expr.Const
+}
+
+// nameAt returns the location of the name. That of a collation follows the word COLLATE.
+func (u typeUse) nameAt(t *textedit.Editor) int32 {
+	if i, ok := t.Index(u.at); ok && u.named.Locale != "" && i+1 < len(t.Tokens) {
+		return t.Tokens[i+1].Start
+	}
+	return u.at
 }
 
 func (t *trace) name(at int32) {
@@ -107,7 +125,7 @@ func (t *trace) use(c *itemColumn, at int32) {
 func (u use) place() int { return u.column - 1 }
 
 // of reports whether the use is of a column of r.
-func (u use) of(r *catalog.Relation) bool { return u.column > 0 && u.relation == r.ID }
+func (u use) of(r *catalog.Relation) bool { return u.column > 0 && u.relation == r.OID() }
 
 func (t *trace) userType(u typeUse) {
 	if t != nil {
@@ -115,9 +133,13 @@ func (t *trace) userType(u typeUse) {
 	}
 }
 
-// fields records the repeated names in a whole row of a join. In JSON, one such field hides the other.
-func (t *trace) fields(names []string) {
-	for i := 0; t != nil && i < len(names); i++ {
+// wholeRow records a whole row, and the repeated names in that of a join. In JSON, one such field hides the other.
+func (t *trace) wholeRow(at int32, names []string) {
+	if t == nil {
+		return
+	}
+	t.wholeRows = append(t.wholeRows, at)
+	for i := range names {
 		if slices.Contains(names[:i], names[i]) {
 			t.uses = append(t.uses, use{name: names[i], at: -1})
 		}
@@ -142,13 +164,48 @@ func (t *trace) output(at int32, index int) {
 	}
 }
 
-// star records the columns of the * at a location, unless they cannot change.
+func (t *trace) row(r *expr.Record, at int32) {
+	if t != nil {
+		t.rows[r] = at
+	}
+}
+
+func (t *trace) composite(r *expr.Record, to row.Type) {
+	if t == nil {
+		return
+	}
+	if at, isWritten := t.rows[r]; isWritten {
+		t.composites[at] = to
+	}
+}
+
+func (t *trace) rowStar(at int32, fields []string) {
+	if t != nil {
+		t.rowStars[at] = fields
+	}
+}
+
+// openStar records the columns of a * over functions and subqueries, if all have names of their own.
+func (t *trace) openStar(s *scope, items []*item, at int32) {
+	var list []string
+	for _, it := range items {
+		names, ok := starNames(s, items, it)
+		if !ok {
+			return
+		}
+		list = append(list, names...)
+	}
+	t.openStars[at] = strings.Join(list, ", ")
+}
+
+// star records the columns of the * at a location.
 func (t *trace) star(s *scope, items []*item, at int32) {
 	if t == nil {
 		return
 	}
 	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.hidden })
 	if !slices.ContainsFunc(items, hasStoredColumns) {
+		t.openStar(s, items, at)
 		return
 	}
 	var list []string

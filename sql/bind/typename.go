@@ -15,7 +15,8 @@ import (
 
 // typeName resolves a type's name with its modifiers and array bounds (42704).
 func (a *analyzer) typeName(t *pg.TypeName) (row.Type, error) {
-	if path := parse.Names(t.Names); len(path) > 1 {
+	// A type is found without its schema, because a checkpoint may have a query from before that was renamed.
+	if path := parse.Names(t.Names); len(path) > 1 && a.userType(path) == nil {
 		if err := a.schemaExists(path[0]); err != nil {
 			return row.Type{}, a.at(t.Location, err)
 		}

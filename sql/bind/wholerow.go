@@ -37,7 +37,7 @@ func (a *analyzer) wholeRow(it *item, depth int, loc int32) expr.Expr {
 	if it.scalar {
 		return whole.columns[0]
 	}
-	a.trace.fields(whole.names)
+	a.trace.wholeRow(loc, whole.names)
 	var fields []row.Field
 	for i, c := range it.columns {
 		if c.unlisted {

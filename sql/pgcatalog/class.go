@@ -38,7 +38,7 @@ func pgClass(c *scan) {
 }
 
 func (c *scan) addClass(r *catalog.Relation) {
-	f := fields{"oid": num(r.ID), "relname": text(r.Name), "relnamespace": num(namespaceOf(c.snapshot, r)),
+	f := fields{"oid": num(r.OID()), "relname": text(r.Name), "relnamespace": num(namespaceOf(c.snapshot, r)),
 		"relowner": num(r.OwnerID()), "relacl": aclText(c.roles(), r.ACL), "relrowsecurity": boolean(r.Security.Enabled),
 		"relforcerowsecurity": boolean(r.Forced), "relpersistence": c.persistence(r), "relkind": char(relkind(r)),
 		"relnatts": num(len(visibleColumns(r))), "relchecks": num(len(r.Checks)), "relhasindex": boolean(len(indexesOf(r)) > 0),
@@ -58,7 +58,7 @@ func (c *scan) addClass(r *catalog.Relation) {
 	}
 	if r.Kind != catalog.System {
 		if r.HasRowType() {
-			f["reltype"] = num(row.CompositeOID(uint32(r.ID)))
+			f["reltype"] = num(row.CompositeOID(uint32(r.OID())))
 		}
 		if r.Kind != catalog.Raw {
 			f["reloptions"] = options(r)
@@ -144,7 +144,7 @@ func (c *scan) addAttribute(r *catalog.Relation, attnum int16, col *catalog.Colu
 	if col.Domain != nil {
 		typ, mod = num(col.Domain.ID), num(-1)
 	}
-	c.add(fields{"attrelid": num(r.ID), "attname": text(col.Name), "atttypid": typ, "attstattarget": num(-1),
+	c.add(fields{"attrelid": num(r.OID()), "attname": text(col.Name), "atttypid": typ, "attstattarget": num(-1),
 		"attlen": num(info.Len), "attnum": num(attnum), "attndims": num(dims), "attcacheoff": num(-1),
 		"atttypmod": mod, "attbyval": boolean(info.ByVal), "attalign": char(info.Align),
 		"attstorage": char(info.Storage), "attnotnull": boolean(notNull(r, col)), "atthasdef": boolean(hasDefault(col)),
@@ -178,7 +178,7 @@ func pgAttrdef(c *scan) {
 	for _, r := range c.users() {
 		for i, col := range visibleColumns(r) {
 			if n, s := int16(i+1), d.defaultOf(r, col); s.plain != "" {
-				c.add(fields{"oid": num(defaultOID(r, n)), "adrelid": num(r.ID), "adnum": num(n), "adbin": s.tree()})
+				c.add(fields{"oid": num(defaultOID(r, n)), "adrelid": num(r.OID()), "adnum": num(n), "adbin": s.tree()})
 			}
 		}
 	}
@@ -202,7 +202,7 @@ func pgIndex(c *scan) {
 				}
 			}
 			copy(options, x.more.Order)
-			f := fields{"indexrelid": num(x.id), "indrelid": num(r.ID), "indnatts": num(n + len(x.more.Include)), "indnkeyatts": num(n),
+			f := fields{"indexrelid": num(x.id), "indrelid": num(r.OID()), "indnatts": num(n + len(x.more.Include)), "indnkeyatts": num(n),
 				"indisunique": boolean(x.unique), "indnullsnotdistinct": boolean(x.more.NullsEqual), "indisprimary": boolean(x.primary), "indimmediate": boolean(!x.deferrable),
 				"indisvalid": boolean(true), "indisready": boolean(true), "indislive": boolean(true),
 				"indkey": numbers(attnums(r, slices.Concat(x.columns, x.more.Include))), "indcollation": numbers(collations),
@@ -237,7 +237,7 @@ func pgConstraint(c *scan) {
 	for _, r := range c.users() {
 		base := func(oid row.Value, name string, kind byte) fields {
 			return fields{"oid": oid, "conname": text(name), "connamespace": num(namespaceOf(c.snapshot, r)), "contype": char(kind),
-				"convalidated": boolean(true), "conrelid": num(r.ID), "conislocal": boolean(true), "connoinherit": boolean(true),
+				"convalidated": boolean(true), "conrelid": num(r.OID()), "conislocal": boolean(true), "connoinherit": boolean(true),
 				"confupdtype": text(" "), "confdeltype": text(" "), "confmatchtype": text(" ")}
 		}
 		for _, x := range indexesOf(r) {
@@ -267,7 +267,7 @@ func pgConstraint(c *scan) {
 			}
 			f := base(num(x.ID), x.Name, 'f')
 			f["convalidated"] = boolean(!x.NotValid)
-			f["confrelid"], f["conkey"], f["confkey"] = num(t.ID), numbers(attnums(r, x.Columns)), numbers(attnums(t, x.Referred))
+			f["confrelid"], f["conkey"], f["confkey"] = num(t.OID()), numbers(attnums(r, x.Columns)), numbers(attnums(t, x.Referred))
 			f["confupdtype"], f["confdeltype"], f["confmatchtype"] = text(actionLetter[x.OnUpdate]), text(actionLetter[x.OnDelete]), text("s")
 			f["condeferrable"], f["condeferred"] = boolean(x.Deferrable), boolean(x.Deferred)
 			if x.Cleared != nil {

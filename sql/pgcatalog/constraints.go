@@ -57,7 +57,7 @@ func (c *scan) constraintsOf(r *catalog.Relation) []constraint {
 	}
 	for i, n := range attributes(r) {
 		if n != 0 && r.Columns[i].NotNull {
-			name := decimal(namespaceOf(c.snapshot, r)) + "_" + decimal(r.ID) + "_" + decimal(n) + "_not_null"
+			name := decimal(namespaceOf(c.snapshot, r)) + "_" + decimal(r.OID()) + "_" + decimal(n) + "_not_null"
 			out = append(out, constraint{name: name, kind: "CHECK", clause: r.Columns[i].Name + " IS NOT NULL"})
 		}
 	}

@@ -42,7 +42,7 @@ var functions = func() map[string]function {
 
 // relation finds a relation that is not an index; nil: there is none.
 func (d *describer) relation(v row.Value) *catalog.Relation {
-	r, _ := d.snapshot.ByID(id(v))
+	r, _ := d.snapshot.ByOID(id(v))
 	return r
 }
 
@@ -90,7 +90,7 @@ func (d *describer) mayUse(schema string) bool {
 // named finds a relation or an index.
 func (d *describer) named(schema, name string) (delta.RelationID, bool) {
 	if r, ok := d.snapshot.Lookup(schema, name); ok {
-		return r.ID, true
+		return r.OID(), true
 	}
 	oid, ok := objectsOf(d.snapshot).indexNamed[[2]string{schema, name}]
 	return oid, ok

@@ -44,10 +44,10 @@ func (d *describer) object(class int64, oid delta.RelationID, column int) string
 	}
 	for _, r := range objectsOf(d.snapshot).users {
 		if n := int(uint32(oid) - defaultOID(r, 0)); class == attrdefOID && n >= 1 && n <= len(visibleColumns(r)) {
-			return "default value for " + d.classObject(r.ID, n)
+			return "default value for " + d.classObject(r.OID(), n)
 		}
 		if part := partNamed(r, class, oid); part != "" {
-			return part + " on " + d.classObject(r.ID, 0)
+			return part + " on " + d.classObject(r.OID(), 0)
 		}
 	}
 	return ""
@@ -57,7 +57,7 @@ func (d *describer) classObject(oid delta.RelationID, column int) string {
 	if x, ok := d.index(oid); ok {
 		return "index " + d.name(x.rel.Schema, x.name)
 	}
-	r, ok := d.snapshot.ByID(oid)
+	r, ok := d.snapshot.ByOID(oid)
 	if !ok {
 		name, ok := d.typeName(row.CompositeOID(uint32(oid)))
 		return onlyIf(ok, "composite type "+name)

@@ -17,9 +17,9 @@ func pgExtension(c *scan) {
 	c.add(fields{"oid": num(extensionOID), "extname": text(catalog.OwnExtension), "extowner": num(ownerOID), "extnamespace": num(catalogOID),
 		"extversion": text("1")})
 	for i, e := range extensions {
-		schema := num(catalog.PublicID)
-		if e.name == "plpgsql" || e.name == "pg_stat_statements" {
-			schema = num(catalogOID)
+		schema := num(catalogOID)
+		if ns, exists := c.snapshot.Namespace(catalog.SchemaOfExtension(e.name)); exists {
+			schema = num(ns.ID)
 		}
 		if c.created(e.name) {
 			c.add(fields{"oid": num(extensionOID + 1 + i), "extname": text(e.name), "extowner": num(ownerOID), "extnamespace": schema, "extversion": text(e.version)})

@@ -453,7 +453,7 @@ func pgPolicy(c *scan) {
 		for _, p := range r.Policies {
 			using, _ := c.policyCondition(r, p.Using)
 			check, _ := c.policyCondition(r, p.Check)
-			c.add(fields{"oid": num(p.ID), "polname": text(p.Name), "polrelid": num(r.ID), "polcmd": text(p.Command), "polpermissive": boolean(!p.Restrictive),
+			c.add(fields{"oid": num(p.ID), "polname": text(p.Name), "polrelid": num(r.OID()), "polcmd": text(p.Command), "polpermissive": boolean(!p.Restrictive),
 				"polroles": numbers(p.Roles), "polqual": using, "polwithcheck": check})
 		}
 	}
@@ -487,7 +487,7 @@ func pgPolicies(c *scan) {
 func pgInitPrivs(c *scan) {
 	for _, r := range c.snapshot.Relations() {
 		if (r.Kind == catalog.System || r.Kind == catalog.Raw) && r.ACL != nil {
-			c.add(fields{"objoid": num(r.ID), "classoid": num(classOID), "privtype": char('i'), "initprivs": aclText(c.roles(), r.ACL)})
+			c.add(fields{"objoid": num(r.OID()), "classoid": num(classOID), "privtype": char('i'), "initprivs": aclText(c.roles(), r.ACL)})
 		}
 	}
 	for _, n := range c.snapshot.Namespaces() {

@@ -52,11 +52,11 @@ func pgDescription(c *scan) {
 	}
 	for _, r := range c.users() {
 		if s := comment(c.snapshot, r); s != "" {
-			c.add(fields{"objoid": num(r.ID), "classoid": num(classOID), "description": text(s)})
+			c.add(fields{"objoid": num(r.OID()), "classoid": num(classOID), "description": text(s)})
 		}
 		for i, col := range visibleColumns(r) {
 			if col.Comment != "" {
-				c.add(fields{"objoid": num(r.ID), "classoid": num(classOID), "objsubid": num(i + 1), "description": text(col.Comment)})
+				c.add(fields{"objoid": num(r.OID()), "classoid": num(classOID), "objsubid": num(i + 1), "description": text(col.Comment)})
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func pgDescription(c *scan) {
 func pgRewrite(c *scan) {
 	for _, r := range c.users() {
 		if r.Kind == catalog.View || r.Kind == catalog.MaterializedView {
-			c.add(fields{"oid": num(ruleOID(r)), "rulename": text("_RETURN"), "ev_class": num(r.ID), "ev_type": char('1'),
+			c.add(fields{"oid": num(ruleOID(r)), "rulename": text("_RETURN"), "ev_class": num(r.OID()), "ev_type": char('1'),
 				"ev_enabled": char('O'), "is_instead": boolean(true), "ev_qual": text("<>"), "ev_action": text("<>")})
 		}
 	}
@@ -145,7 +145,7 @@ func pgDepend(c *scan) {
 		}
 	}
 	for _, r := range c.users() {
-		relation := object{classOID, r.ID, 0}
+		relation := object{classOID, r.OID(), 0}
 		depend(relation, object{namespaceOID, namespaceOf(c.snapshot, r), 0}, 'n')
 		if r.Kind == catalog.Raw { // pg_dump leaves members of an extension out: no statement makes a raw topic
 			depend(relation, extension, 'e')
@@ -157,19 +157,19 @@ func pgDepend(c *scan) {
 				kind = 'i'
 			} else if hasDefault(col) {
 				def := object{attrdefOID, delta.RelationID(defaultOID(r, n)), 0}
-				depend(def, object{classOID, r.ID, n}, 'a')
+				depend(def, object{classOID, r.OID(), n}, 'a')
 				for _, id := range col.Uses() {
 					depend(def, object{classOID, id, 0}, 'n')
 				}
 			}
 			for _, id := range col.Owns {
-				depend(object{classOID, id, 0}, object{classOID, r.ID, n}, kind)
+				depend(object{classOID, id, 0}, object{classOID, r.OID(), n}, kind)
 			}
 		}
 		for _, x := range indexesOf(r) {
 			on := func(o object, kind byte) {
 				for _, n := range attnums(r, x.columns) {
-					depend(o, object{classOID, r.ID, n}, kind)
+					depend(o, object{classOID, r.OID(), n}, kind)
 				}
 			}
 			if x.constraint {
@@ -187,13 +187,13 @@ func pgDepend(c *scan) {
 			rule := object{rewriteOID, ruleOID(r), 0}
 			depend(rule, relation, 'i')
 			for _, on := range r.DependsOn {
-				depend(rule, object{classOID, on, 0}, 'n')
+				depend(rule, object{classOID, c.oidOf(on), 0}, 'n')
 			}
 			c.keyDependencies(r, wholes)
 		case catalog.Rejected:
 			depend(relation, object{foreignServerOID, serverOID, 0}, 'n')
 			if _, ok := c.snapshot.ByID(r.Of); ok {
-				depend(relation, object{classOID, r.Of, 0}, 'a')
+				depend(relation, object{classOID, c.oidOf(r.Of), 0}, 'a')
 			}
 		case catalog.Raw:
 			depend(relation, object{foreignServerOID, serverOID, 0}, 'n')
@@ -204,8 +204,8 @@ func pgDepend(c *scan) {
 func (c *scan) foreignKeyDependencies(depend func(class int, oid delta.RelationID, onClass int, on delta.RelationID, kind byte)) {
 	for _, r := range c.users() {
 		for _, x := range r.ForeignKeys {
-			depend(constraintOID, x.ID, classOID, r.ID, 'a')
-			depend(constraintOID, x.ID, classOID, x.Table, 'n')
+			depend(constraintOID, x.ID, classOID, r.OID(), 'a')
+			depend(constraintOID, x.ID, classOID, c.oidOf(x.Table), 'n')
 			if parent, ok := c.snapshot.ByID(x.Table); ok {
 				depend(constraintOID, x.ID, classOID, referredIndex(parent, x.Referred), 'n')
 			}
@@ -222,7 +222,7 @@ func pgStatTables(c *scan) {
 		if !isTable || isForOtherList {
 			continue
 		}
-		f := fields{"relid": num(r.ID), "schemaname": text(schemaOf(r)), "relname": text(r.Name)}
+		f := fields{"relid": num(r.OID()), "schemaname": text(schemaOf(r)), "relname": text(r.Name)}
 		for _, col := range c.rel.Columns[3:] { // The counters follow the three columns above, and are all 0.
 			if col.Type.OID == row.Int8 {
 				f[col.Name] = num(0)
@@ -238,7 +238,7 @@ func pgStatTables(c *scan) {
 func pgStatIndexes(c *scan) {
 	for _, r := range c.users() {
 		for _, x := range indexesOf(r) {
-			c.add(fields{"relid": num(r.ID), "indexrelid": num(x.id), "schemaname": text(schemaOf(r)), "relname": text(r.Name),
+			c.add(fields{"relid": num(r.OID()), "indexrelid": num(x.id), "schemaname": text(schemaOf(r)), "relname": text(r.Name),
 				"indexrelname": text(x.name), "idx_scan": num(0), "idx_tup_read": num(0), "idx_tup_fetch": num(0)})
 		}
 	}
@@ -272,7 +272,7 @@ func pgForeignTable(c *scan) {
 		if t, ok := c.snapshot.ByID(r.Of); ok && r.Kind == catalog.Rejected {
 			option = "rejected_by=" + t.Name
 		}
-		c.add(fields{"ftrelid": num(r.ID), "ftserver": num(serverOID), "ftoptions": texts([]string{option})})
+		c.add(fields{"ftrelid": num(r.OID()), "ftserver": num(serverOID), "ftoptions": texts([]string{option})})
 	}
 }
 
@@ -294,7 +294,7 @@ func pgStatProgressCreateIndex(c *scan) {
 		return
 	}
 	if relation, index, rows, done, busy := p.Filling(); busy {
-		c.add(fields{"pid": num(0), "datid": num(catalog.DatabaseID), "datname": text(c.session.Database()), "relid": num(relation), "index_relid": num(index),
+		c.add(fields{"pid": num(0), "datid": num(catalog.DatabaseID), "datname": text(c.session.Database()), "relid": num(c.oidOf(relation)), "index_relid": num(index),
 			"command": text("CREATE INDEX"), "phase": text("building index"), "tuples_total": num(rows), "tuples_done": num(done)})
 	}
 }

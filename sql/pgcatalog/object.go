@@ -67,8 +67,9 @@ func objectsOf(s *catalog.Snapshot) *objects {
 	}
 	o := &objects{snapshot: s, indexes: map[delta.RelationID]index{}, referred: map[delta.RelationID]bool{}, constraints: map[delta.RelationID]*catalog.Relation{},
 		indexNamed: map[[2]string]delta.RelationID{}}
+	_, hasPublic := s.Namespace(catalog.PublicSchema)
 	for _, r := range s.Relations() {
-		if r.Kind == catalog.System || internal(r) {
+		if r.Kind == catalog.System || internal(r) || r.Kind == catalog.Raw && !hasPublic {
 			continue
 		}
 		o.users = append(o.users, r)
@@ -90,6 +91,14 @@ func objectsOf(s *catalog.Snapshot) *objects {
 	}
 	newest.Store(o)
 	return o
+}
+
+// oidOf returns the OID of the relation with an id. A relation that only another transaction knows has its id.
+func (c *scan) oidOf(id delta.RelationID) delta.RelationID {
+	if r, ok := c.snapshot.ByID(id); ok {
+		return r.OID()
+	}
+	return id
 }
 
 // internal reports whether a relation is over one of the server's own topics, such as __time. It can be read, but is not listed.
@@ -281,10 +290,12 @@ func (c *scan) hasTriggers(r *catalog.Relation) bool {
 }
 
 // defaultOID is the OID of a column's default in pg_attrdef. A table has at most 1600 columns in PostgreSQL.
-func defaultOID(r *catalog.Relation, attnum int16) uint32 { return uint32(r.ID)*1600 + uint32(attnum) }
+func defaultOID(r *catalog.Relation, attnum int16) uint32 {
+	return uint32(r.OID())*1600 + uint32(attnum)
+}
 
 // ruleOID is the OID of a view's rule in pg_rewrite.
-func ruleOID(r *catalog.Relation) delta.RelationID { return ruleOIDs + r.ID }
+func ruleOID(r *catalog.Relation) delta.RelationID { return ruleOIDs + r.OID() }
 
 // constraintID is the OID of the constraint that an index belongs to.
 func (x *index) constraintID() delta.RelationID { return constraintOIDs + x.id }

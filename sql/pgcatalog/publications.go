@@ -69,7 +69,7 @@ func pgPublicationRel(c *scan) {
 			if !ok || p.AllTables {
 				continue
 			}
-			f := fields{"oid": num(m.ID), "prpubid": num(p.ID), "prrelid": num(r.ID)}
+			f := fields{"oid": num(m.ID), "prpubid": num(p.ID), "prrelid": num(r.OID())}
 			if s := p.Selections[r.ID]; s != nil && s.Where != "" {
 				f["prqual"] = d.expression(filterText(c.snapshot, s, r), r, row.Type{}).tree()
 			}

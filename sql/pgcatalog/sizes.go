@@ -22,7 +22,10 @@ var sizeFunctions = map[string]function{
 		return text(""), nil
 	},
 	"pg_stat_get_live_tuples": func(d *describer, args []row.Value) (row.Value, error) {
-		rows, _ := d.session.Stats(id(args[0]))
+		var rows int64
+		if r := d.relation(args[0]); r != nil {
+			rows, _ = d.session.Stats(r.ID)
+		}
 		return num(rows), nil
 	},
 	"pg_stat_get_dead_tuples": func(*describer, []row.Value) (row.Value, error) { return num(0), nil },

@@ -131,7 +131,7 @@ func pgLocks(c *scan) {
 	}
 	for _, l := range m.Locks() {
 		f := fields{"locktype": text(l.Type), "mode": text(l.Mode), "granted": boolean(l.WaitStart.IsZero()), "fastpath": boolean(false), "waitstart": instant(l.WaitStart)}
-		for name, n := range map[string]int64{"pid": int64(l.PID), "database": int64(l.Database), "relation": int64(l.Relation), "transactionid": int64(uint32(l.Transaction))} {
+		for name, n := range map[string]int64{"pid": int64(l.PID), "database": int64(l.Database), "relation": int64(c.oidOf(l.Relation)), "transactionid": int64(uint32(l.Transaction))} {
 			if n != 0 {
 				f[name] = num(n)
 			}

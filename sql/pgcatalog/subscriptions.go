@@ -84,7 +84,7 @@ func pgSubscriptionRel(c *scan) {
 	for _, s := range c.snapshot.Subscriptions() {
 		for _, t := range c.subscriptionStatus(s.ID).Tables {
 			if rel, ok := c.snapshot.ByTopic(t.Topic); ok && rel.Database == c.snapshot.Within() {
-				c.add(fields{"srsubid": num(s.ID), "srrelid": num(rel.ID), "srsubstate": char(states[t.State])})
+				c.add(fields{"srsubid": num(s.ID), "srrelid": num(rel.OID()), "srsubstate": char(states[t.State])})
 			}
 		}
 	}

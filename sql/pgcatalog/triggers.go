@@ -24,7 +24,7 @@ func pgTrigger(c *scan) {
 			for _, name := range t.Columns {
 				columns = append(columns, r.ColumnIndex(name))
 			}
-			c.add(fields{"oid": num(t.ID), "tgrelid": num(r.ID), "tgname": text(t.Name), "tgfoid": num(t.Function), "tgtype": num(kind), "tgenabled": text(t.Enabled),
+			c.add(fields{"oid": num(t.ID), "tgrelid": num(r.OID()), "tgname": text(t.Name), "tgfoid": num(t.Function), "tgtype": num(kind), "tgenabled": text(t.Enabled),
 				"tgdeferrable": boolean(t.Deferrable), "tginitdeferred": boolean(t.Deferred), "tgnargs": num(len(t.Args)), "tgattr": numbers(attnums(r, columns)),
 				"tgargs": row.NewBytes([]byte(strings.Join(append(slices.Clip(t.Args), ""), "\x00"))), "tgqual": some(c.describer().triggerCondition(r, &t, false)),
 				"tgoldtable": some(t.OldTable), "tgnewtable": some(t.NewTable)})

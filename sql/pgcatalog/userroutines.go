@@ -174,7 +174,7 @@ func (c *scan) rowTypes(procs map[string]row.OID) {
 		if !r.HasRowType() {
 			continue
 		}
-		t := row.CompositeOf(row.CompositeOID(uint32(r.ID)), r.Name, nil)
+		t := row.CompositeOf(row.CompositeOID(uint32(r.OID())), r.Name, nil)
 		for _, t := range []row.Type{t, t.Array()} {
 			info, _ := t.Info()
 			c.placeType(typeRow(procs, info), info, r.Schema, &catalog.Access{Owner: r.Owner})
@@ -197,7 +197,7 @@ func (c *scan) routineDependencies(depend func(class int, oid delta.RelationID, 
 		if u := c.snapshot.UserTypeOf(t); u != nil {
 			depend(class, oid, typeOID, u.ID, 'n')
 		} else if r := c.snapshot.RelationOfType(t); r != nil {
-			depend(class, oid, typeOID, delta.RelationID(row.CompositeOID(uint32(r.ID))), 'n')
+			depend(class, oid, typeOID, delta.RelationID(row.CompositeOID(uint32(r.OID()))), 'n')
 		}
 	}
 	onCalled := func(class int, oid delta.RelationID, stored string) {
@@ -214,7 +214,7 @@ func (c *scan) routineDependencies(depend func(class int, oid delta.RelationID, 
 			onType(procOID, r.ID, row.OID(t))
 		}
 		for _, rel := range c.snapshot.RelationsUsedBy(r) {
-			depend(procOID, r.ID, classOID, rel.ID, 'n')
+			depend(procOID, r.ID, classOID, rel.OID(), 'n')
 			if use := r.Uses.Of(rel); use != nil && use.Key {
 				depend(procOID, r.ID, constraintOID, constraintOIDs+rel.KeyID, 'n')
 			}
@@ -236,13 +236,13 @@ func (c *scan) routineDependencies(depend func(class int, oid delta.RelationID, 
 	}
 	for _, r := range c.users() {
 		if r.HasRowType() {
-			depend(typeOID, delta.RelationID(row.CompositeOID(uint32(r.ID))), classOID, r.ID, 'i')
+			depend(typeOID, delta.RelationID(row.CompositeOID(uint32(r.OID()))), classOID, r.OID(), 'i')
 		}
 		onCalled(rewriteOID, ruleOID(r), r.Query)
 		for i, col := range visibleColumns(r) {
-			onType(classOID, r.ID, col.Type.CatalogOID())
+			onType(classOID, r.OID(), col.Type.CatalogOID())
 			if col.Domain != nil {
-				onType(classOID, r.ID, row.OID(col.Domain.ID))
+				onType(classOID, r.OID(), row.OID(col.Domain.ID))
 			}
 			onCalled(attrdefOID, delta.RelationID(defaultOID(r, int16(i+1))), col.Expression())
 		}
@@ -253,7 +253,7 @@ func (c *scan) routineDependencies(depend func(class int, oid delta.RelationID, 
 			onCalled(policyClassOID, p.ID, p.Using+" "+p.Check)
 		}
 		for _, t := range r.Triggers {
-			depend(triggerOID, t.ID, classOID, r.ID, 'a')
+			depend(triggerOID, t.ID, classOID, r.OID(), 'a')
 			depend(triggerOID, t.ID, procOID, t.Function, 'n')
 		}
 	}

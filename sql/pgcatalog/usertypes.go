@@ -101,7 +101,7 @@ func (d *describer) typeIn(parts []string) row.Value {
 			return num(e.OID() + 1) // its array type
 		}
 		if r, ok := d.snapshot.Lookup(s, parts[len(parts)-1]); ok && r.HasRowType() {
-			return num(row.CompositeOID(uint32(r.ID)))
+			return num(row.CompositeOID(uint32(r.OID())))
 		}
 	}
 	return row.Null
@@ -188,7 +188,7 @@ func (c *scan) userTypeFields(t row.Type, f fields) {
 func (d *describer) readable(s string) string {
 	s = bind.QualifyBuiltins(s, d.snapshot, d.path())
 	return catalog.Readable(d.snapshot.WithRoutineNames(s, d.routineName), func(id delta.RelationID) (string, bool) {
-		r, ok := d.snapshot.ByID(id)
+		r, ok := d.snapshot.ByOID(id)
 		if !ok {
 			return "", false
 		}

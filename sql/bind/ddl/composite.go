@@ -49,6 +49,15 @@ func countFields(fields []row.Field) (n int) {
 	return n
 }
 
+// CheckSize refuses a composite type with too many fields or levels.
+func CheckSize(u *catalog.UserType) error {
+	isTooDeep := func(f row.Field) bool { return f.Type.Nesting()+1 >= row.MaxNesting }
+	if countFields(u.Fields) > maxFields || slices.ContainsFunc(u.Fields, isTooDeep) {
+		return errs.SQL(codes.TooManyColumns, "a composite type can have at most %d fields in %d levels", maxFields, row.MaxNesting-1)
+	}
+	return nil
+}
+
 func (a *checker) addField(u *catalog.UserType, at int, name string, d *pg.ColumnDef) (err error) {
 	f := row.Field{Name: name}
 	switch f.Type, err = a.TypeName(d.TypeName); {
@@ -60,13 +69,13 @@ func (a *checker) addField(u *catalog.UserType, at int, name string, d *pg.Colum
 		return errs.SQL(codes.FeatureNotSupported, "a domain in a composite type is not supported").WithHint("Use type %s.", f.Type)
 	case f.Type.Composite() == 0 && pseudo(f.Type):
 		return errs.SQL(codes.InvalidTableDefinition, "column %q has pseudo-type %s", name, f.Type)
-	case u.ID != 0 && f.Type.Composite() == u.OID():
+	case u.ID != 0 && f.Type.UsesComposite(u.OID()):
 		return errs.SQL(codes.InvalidTableDefinition, "composite type %s cannot be made a member of itself", u.Name)
 	}
 	f.Collation, err = a.ColumnCollation(d, f.Type)
 	u.Fields = slices.Insert(u.Fields, at, f)
-	if countFields(u.Fields) > maxFields || f.Type.Nesting()+1 >= row.MaxNesting {
-		return errs.SQL(codes.TooManyColumns, "a composite type can have at most %d fields in %d levels", maxFields, row.MaxNesting-1)
+	if err := CheckSize(u); err != nil {
+		return err
 	}
 	if err != nil {
 		return err

@@ -63,11 +63,12 @@ func (a *checker) along(out *plan.Drop) error {
 		what = "schema " + parse.QuoteName(out.Schemas[0])
 	}
 	for _, name := range out.Schemas {
-		if ns, _ := a.o.Catalog.Namespace(name); ns.ID < catalog.FirstID {
+		if ns, _ := a.o.Catalog.Namespace(name); isSystemSchema(ns) {
 			return errs.SQL(codes.DependentObjectsStillExist, "cannot drop schema %s because it is required by the database system", name)
 		}
 		for _, r := range a.o.Catalog.Relations() {
-			if r.Schema != name || r.Kind == catalog.Rejected || slices.Contains(d.gone, r) {
+			// A raw topic is only shown in the schema public. Its records are those of Kafka's clients, or the server's own.
+			if r.Schema != name || r.Kind == catalog.Rejected || r.Kind == catalog.Raw || slices.Contains(d.gone, r) {
 				continue
 			}
 			if owner, _, owned := a.o.Catalog.OwnerOf(r.ID); owned && owner.Schema == name {
@@ -88,6 +89,11 @@ func (a *checker) along(out *plan.Drop) error {
 			if u.Schema == name {
 				d.list = append(d.list, plan.Dependent{Text: u.Class() + " " + parse.QuoteName(u.Name), On: "schema " + parse.QuoteName(name)})
 				out.Types = append(out.Types, u)
+			}
+		}
+		for _, extension := range a.o.Catalog.OwnDatabase().Extensions {
+			if catalog.SchemaOfExtension(extension) == name {
+				d.list = append(d.list, plan.Dependent{Text: "extension " + extension, On: "schema " + name})
 			}
 		}
 	}

@@ -28,6 +28,8 @@ func (a *checker) rename(n *pg.RenameStmt) (plan.Statement, error) {
 		return a.renameType(parse.Names(n.Object.GetList().GetItems()), "", n.Newname)
 	case pg.ObjectType_OBJECT_TABCONSTRAINT:
 		return a.renameConstraint(n)
+	case pg.ObjectType_OBJECT_SCHEMA:
+		return a.renameSchema(n.Subname, n.Newname)
 	}
 	return nil, errs.SQL(codes.FeatureNotSupported, "%s is not supported", a.st.FirstWords())
 }
@@ -206,6 +208,38 @@ func (a *checker) setSchema(n *pg.AlterObjectSchemaStmt) (plan.Statement, error)
 	return a.renamed(r, next, "ALTER "+word)
 }
 
+// renameSchema checks ALTER SCHEMA ... RENAME TO.
+func (a *checker) renameSchema(from, to string) (plan.Statement, error) {
+	ns, exists := a.o.Catalog.Namespace(from)
+	if !exists || from == catalog.TemporarySchema {
+		return nil, errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", from)
+	}
+	if _, taken := a.o.Catalog.Namespace(to); taken && to != catalog.TemporarySchema {
+		return nil, errs.SQL(codes.DuplicateSchema, "schema %q already exists", to)
+	}
+	if !a.mayChange(&ns.Access) {
+		return nil, notOwner("schema", from)
+	}
+	if err := a.databaseAllows(catalog.Create, "permission denied for database %s"); err != nil {
+		return nil, err
+	}
+	if isSystemSchema(ns) {
+		return nil, errs.SQL(codes.FeatureNotSupported, "cannot rename schema %s because it is required by the database system", from)
+	}
+	return &plan.RenameSchema{From: from, To: to}, checkSchemaName(to)
+}
+
+func isSystemSchema(ns *catalog.Namespace) bool {
+	return ns.ID < catalog.FirstID && ns.ID != catalog.PublicID
+}
+
+func checkSchemaName(name string) error {
+	if strings.HasPrefix(name, "pg_") {
+		return errs.SQL(codes.ReservedName, "unacceptable schema name %q", name).WithDetail(`The prefix "pg_" is reserved for system schemas.`)
+	}
+	return nil
+}
+
 // createSchema checks CREATE SCHEMA.
 func (a *checker) createSchema(n *pg.CreateSchemaStmt) (plan.Statement, error) {
 	name := n.Schemaname
@@ -214,8 +248,8 @@ func (a *checker) createSchema(n *pg.CreateSchemaStmt) (plan.Statement, error) {
 			return nil, errs.SQL(codes.FeatureNotSupported, "CREATE SCHEMA without a name is not supported")
 		}
 	}
-	if strings.HasPrefix(name, "pg_") {
-		return nil, errs.SQL(codes.ReservedName, "unacceptable schema name %q", name).WithDetail(`The prefix "pg_" is reserved for system schemas.`)
+	if err := checkSchemaName(name); err != nil {
+		return nil, err
 	}
 	if err := a.databaseAllows(catalog.Create, "permission denied for database %s"); err != nil {
 		return nil, err

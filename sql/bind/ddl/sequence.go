@@ -398,6 +398,6 @@ func (a *checker) numberRelation(n *pg.Node) error {
 	if err != nil {
 		return parse.WithoutPosition(err)
 	}
-	text.Sval = strconv.FormatUint(uint64(r.ID), 10)
+	text.Sval = strconv.FormatUint(uint64(r.OID()), 10)
 	return nil
 }
