@@ -46,6 +46,8 @@ type definer struct {
 	deletesTopics bool
 	// kept is the raw relation that keepTopic is adding. Its database and its owner are not the session's.
 	kept delta.RelationID
+	// respelling is set while the records of a Respelling are added, which checks the routines when it has them all.
+	respelling bool
 	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
 	retargeting bool
 	// emptying is set while tables get empty successors, over which their views are computed again.
