@@ -248,12 +248,21 @@ func checkReplaced(old, rel *catalog.Relation) error {
 		if rel.Columns[i].Name != c.Name {
 			return errs.SQL(codes.InvalidTableDefinition, "cannot change name of view column %q to %q", c.Name, rel.Columns[i].Name)
 		}
-		if t := rel.Columns[i].Type; t != c.Type && !(t.HoldsRecords() && t.OID == c.Type.OID) { // the fields of rows follow their relation
-			return errs.SQL(codes.InvalidTableDefinition, "cannot change data type of view column %q from %s to %s", c.Name, c.Type, rel.Columns[i].Type)
+		if err := checkSameType(c, rel.Columns[i]); err != nil {
+			return err
 		}
-		if c.Collation != "" && rel.Columns[i].Collation != c.Collation { // views of earlier releases store none
-			return errs.SQL(codes.InvalidTableDefinition, "cannot change collation of view column %q", c.Name)
-		}
+	}
+	return nil
+}
+
+func checkSameType(was, is catalog.Column) error {
+	// The fields of whole rows follow their relation.
+	areAlikeRows := is.Type.HoldsRecords() && is.Type.OID == was.Type.OID && is.Type.Composite() == was.Type.Composite()
+	if is.Type != was.Type && !areAlikeRows {
+		return errs.SQL(codes.InvalidTableDefinition, "cannot change data type of view column %q from %s to %s", was.Name, was.Type, is.Type)
+	}
+	if was.Collation != "" && is.Collation != was.Collation { // views of earlier releases store none
+		return errs.SQL(codes.InvalidTableDefinition, "cannot change collation of view column %q", was.Name)
 	}
 	return nil
 }

@@ -117,9 +117,6 @@ func (d *definer) redeclare(ctx context.Context, old, next *catalog.Relation) er
 	if err := d.leavePublications(ctx, old, next); err != nil {
 		return err
 	}
-	if err := d.retargetRoutines(old, next); err != nil {
-		return err
-	}
 	return d.succeed(old, next)
 }
 

@@ -51,19 +51,7 @@ func (s *Changer) drop(ctx context.Context, st *plan.Drop) error {
 		return withAdviceToCopy(err, s.snapshot(), st)
 	}
 	for _, name := range st.Schemas {
-		ns, ok := s.snapshot().Namespace(name)
-		if !ok || name == catalog.TemporarySchema {
-			return errs.SQL(codes.InvalidSchemaName, "schema %q does not exist", name)
-		}
-		for _, defaults := range s.snapshot().DefaultACLs() {
-			if defaults.Schema != ns.ID {
-				continue
-			}
-			if err := d.add(&catalog.Record{ID: defaults.ID, Defaults: defaults, Dropped: true}); err != nil {
-				return err
-			}
-		}
-		if err := d.add(&catalog.Record{ID: ns.ID, Namespace: ns, Dropped: true}); err != nil {
+		if err := d.dropSchema(name); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 		return nil
 	}
 	c := bind.Change{Old: old, New: clone(next), Before: d.s.snapshot()}
-	c.New.ID, c.New.Database = old.ID, old.Database
+	c.New.ID, c.New.InheritedOID, c.New.Database = old.ID, old.InheritedOID, old.Database
 	var err error
 	if c.After, err = c.Before.With(&catalog.Record{ID: old.ID, Version: c.Before.Version(old.ID) + 1, Relation: c.New}); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (d *definer) follow(old, next *catalog.Relation) error {
 	return nil
 }
 
-// replaceView is replace by the view's owner, whose new query may have more columns.
+// replaceView is replace by the view's owner, whose new query may have more columns. Those of a materialized view may differ in any way.
 func (d *definer) replaceView(ctx context.Context, old, next *catalog.Relation) error {
 	if !d.s.who().Owns(&old.Access) {
 		return denied("must be owner of %s %s", old.Kind, old.Name)

@@ -31,9 +31,18 @@ func notUpgraded(what string) error {
 func needOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 	var texts []bind.Text
 	switch {
+	case r.Namespace != nil:
+		if was := snap.NamespaceByID(r.ID); was != nil && was.Name != r.Namespace.Name {
+			need = bind.Need{Level: log.LevelExact, What: "renaming a schema"}
+		}
+	case r.Database != nil && r.Database.WithoutPublic:
+		need = bind.Need{Level: log.LevelExact, What: "dropping or renaming the schema public"}
 	case r.Type != nil && r.Type.IsComposite():
 		for _, f := range r.Type.Fields {
 			need.Raise(bind.NeedOfType(f.Type.OID))
+		}
+		if r.Type.Type().HasAddedField() {
+			need.Raise(bind.Need{Level: log.LevelExact, What: "a new attribute of a type in use"})
 		}
 	case r.Type != nil && r.Type.Domain != nil:
 		need = bind.NeedOfType(r.Type.Domain.Base.OID)
@@ -58,6 +67,9 @@ func needOf(snap *catalog.Snapshot, r *catalog.Record) (need bind.Need) {
 
 func needOfRelation(rel *catalog.Relation) bind.Need {
 	need := ddl.NeedOfRelationOptions(rel.Options)
+	if rel.InheritedOID != 0 {
+		need.Raise(bind.Need{Level: log.LevelExact, What: "rewriting a relation whose row type a function uses"})
+	}
 	for i := range rel.Columns {
 		need.Raise(bind.NeedOfType(rel.Columns[i].Type.OID))
 	}

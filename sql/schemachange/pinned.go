@@ -24,6 +24,13 @@ import (
 
 // pinnedBy returns the reach of each routine whose results a stored text pins.
 func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
+	for _, r := range pinnedRoutines(snap, t) {
+		list = append(list, bind.PureReachOf(snap, r))
+	}
+	return list
+}
+
+func pinnedRoutines(snap *catalog.Snapshot, t bind.Text) (list []*catalog.Routine) {
 	var ids []delta.RelationID
 	switch {
 	case t.Part == bind.GeneratedPart, t.Part == bind.CheckPart, t.Part == bind.IndexPart:
@@ -35,7 +42,7 @@ func pinnedBy(snap *catalog.Snapshot, t bind.Text) (list []*bind.Reach) {
 	}
 	for _, id := range ids {
 		if r := snap.Routine(id); r != nil {
-			list = append(list, bind.PureReachOf(snap, r))
+			list = append(list, r)
 		}
 	}
 	return list
@@ -52,7 +59,7 @@ func reaches(x *bind.Reach, r *catalog.Routine) bool {
 
 // keepsRoutines locks the routines and types that a record uses. It refuses a record that would change what a pinned routine reaches.
 func (d *definer) keepsRoutines(r *catalog.Record) error {
-	if err := d.lockCalled(r); err != nil || d.retargeting {
+	if err := d.lockCalled(r); err != nil || d.respelling {
 		return err
 	}
 	snap := d.s.snapshot()
@@ -226,7 +233,7 @@ func (d *definer) keepsRowType(r *catalog.Record) error {
 	isAltered := old != nil && !r.Dropped
 	keepsName := was.Schema == is.Schema && was.Name == is.Name
 	if !extends {
-		if err := d.cannotChange(what, d.callerWithRows(was.ID)); err != nil {
+		if err := d.cannotChange(what, d.callerWithRows(was.OID())); err != nil {
 			return err
 		}
 	} else if isAltered && keepsName && len(before) == len(after) {

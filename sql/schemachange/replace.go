@@ -19,13 +19,16 @@ import (
 // ordinary change; placeRows has the rules for append-only and published views. Otherwise it gets a new id, and the views that name it
 // read the new one.
 func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error {
-	if err := checkReplaced(old, rel); err != nil {
-		return err
+	notExtended := checkReplaced(old, rel)
+	if notExtended != nil && rel.Kind == catalog.View {
+		return notExtended
 	}
 	rel.Access, rel.Comment, rel.Columns = old.Access, old.Comment, slices.Clone(rel.Columns)
 	rel.Security = catalog.Security{Enabled: rel.Security.Enabled, Forced: old.Forced, Policies: old.Policies}
-	for i, c := range old.Columns[:min(len(old.Columns), len(rel.Columns))] {
-		rel.Columns[i].ACL, rel.Columns[i].Comment = c.ACL, c.Comment
+	for _, c := range old.Shown() {
+		if i := rel.ColumnIndex(c.Name); i >= 0 {
+			rel.Columns[i].ACL, rel.Columns[i].Comment = c.ACL, c.Comment
+		}
 	}
 	if rel.Kind == catalog.View {
 		rel.ID, rel.Triggers = old.ID, old.Triggers
@@ -47,6 +50,9 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.s.restartEverywhere(ctx, old, rel); err != nil {
 		return err
 	}
+	if notExtended != nil {
+		return d.reshape(old, rel)
+	}
 	sameID, err := d.placeRows(old, rel)
 	if err != nil {
 		return err
@@ -55,7 +61,7 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 		return err
 	}
 	if sameID {
-		rel.ID, rel.Key = old.ID, old.Key
+		rel.ID, rel.InheritedOID, rel.Key = old.ID, old.InheritedOID, old.Key
 		if !d.s.isCommitted(old) {
 			rel.Replaces = old.Replaces
 		}
@@ -77,8 +83,8 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	if err := d.recomputable(old); err != nil {
 		return err
 	}
-	rel.ID, rel.Replaces = d.id(), d.s.committedID(old)
-	rel.Expired = 0
+	rel.ID, rel.InheritedOID, rel.Replaces = d.id(), d.oidToInherit(old), d.s.committedID(old)
+	rel.Expired, rel.Respelled = 0, 0         // The versions of a new id begin again.
 	if d.continued[old.ID] && old.Expires() { // What has expired from the old view does not come back.
 		rel.Expired = old.Horizon(d.s.db.o.Clock.Now())
 	}

@@ -25,7 +25,11 @@ func (d *definer) respell(renamed *catalog.UserType) error {
 	change := bind.TypeChange{Catalog: snap, New: renamed}
 	var records []*catalog.Record
 	for _, p := range snap.Publications() {
-		if next := respellFilters(change, p); !maps.Equal(next.Selections, p.Selections) {
+		next := respellFilters(snap, p, func(t bind.Text) (changed bool) {
+			changed, _ = change.RespellAll(t)
+			return changed
+		})
+		if !maps.Equal(next.Selections, p.Selections) {
 			records = append(records, &catalog.Record{ID: p.ID, Publication: next})
 		}
 	}
@@ -39,16 +43,16 @@ func (d *definer) respell(renamed *catalog.UserType) error {
 }
 
 // respellFilters returns a copy of a publication, which shares the selections that need no change.
-func respellFilters(change bind.TypeChange, p *catalog.Publication) *catalog.Publication {
+func respellFilters(snap *catalog.Snapshot, p *catalog.Publication, rewrite func(bind.Text) (changed bool)) *catalog.Publication {
 	next := *p
 	next.Selections = maps.Clone(p.Selections)
 	for id, selection := range p.Selections {
-		rel, ok := change.Catalog.ByID(id)
+		rel, ok := snap.ByID(id)
 		if !ok || selection == nil || selection.Where == "" {
 			continue
 		}
 		where := selection.Where
-		if changed, _ := change.RespellAll(bind.Text{Part: bind.CheckPart, SQL: &where, Of: selection.Scope(rel)}); changed {
+		if rewrite(bind.Text{Part: bind.CheckPart, SQL: &where, Of: selection.Scope(rel)}) {
 			next.Selections[id] = &catalog.Selection{Where: where, Names: selection.Names, Columns: selection.Columns}
 		}
 	}

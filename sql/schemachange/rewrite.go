@@ -7,8 +7,10 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -55,9 +57,6 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if err := d.passPublications(ctx, old, next, old.Kind == catalog.Table); err != nil {
 		return err
 	}
-	if err := d.retargetRoutines(old, next); err != nil {
-		return err
-	}
 	if err := d.succeed(old, next); err != nil {
 		return err
 	}
@@ -82,9 +81,9 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	return d.dropUnowned(ctx, st)
 }
 
-// renumber gives the successor of a relation, and its indexes and foreign keys, ids of their own.
+// renumber gives the successor of a relation, and its indexes and foreign keys, ids of their own. It keeps the relation's OID.
 func (d *definer) renumber(old, next *catalog.Relation) {
-	next.ID, next.KeyID = d.id(), 0
+	next.ID, next.InheritedOID, next.KeyID = d.id(), d.oidToInherit(old), 0
 	for i := range next.Indexes {
 		next.Indexes[i].ID = 0
 	}
@@ -96,6 +95,15 @@ func (d *definer) renumber(old, next *catalog.Relation) {
 		}
 	}
 	d.number(next)
+}
+
+// oidToInherit returns the InheritedOID of a relation's successor. Members of an earlier release would not show it, so until the cluster is
+// upgraded the successor gets a new OID, as it does on them. A routine of the row type needs the old one, which checkLevel then refuses.
+func (d *definer) oidToInherit(old *catalog.Relation) delta.RelationID {
+	if log.LevelOf(d.s.db.o.Log) < log.LevelExact && !old.Temporary() && len(routinesOfRows(d.s.snapshot(), old.OID())) == 0 {
+		return 0
+	}
+	return old.OID()
 }
 
 // computed returns a function that converts a row of old into a row of next.

@@ -48,6 +48,10 @@ func (s *Changer) defineRoutine(ctx context.Context, st *plan.DefineRoutine) err
 	if next.ID == 0 {
 		next.ID = d.id()
 	}
+	next.FirstSchema = ""
+	if old := s.snapshot().Routine(next.ID); old != nil && old.Schema == next.Schema {
+		next.FirstSchema = old.FirstSchema
+	}
 	if err := d.add(&catalog.Record{ID: next.ID, Routine: &next}); err != nil {
 		return err
 	}
@@ -124,41 +128,13 @@ func followTriggers(old, next *catalog.Relation) error {
 	return nil
 }
 
-// retargetRoutines gives routines the row type of a rewritten table. They need no change if next.Replaces names the old table, because the
-// catalog then resolves the old row type to the new one.
-func (d *definer) retargetRoutines(old, next *catalog.Relation) error {
-	if next.Replaces == old.ID {
-		return nil
-	}
-	d.retargeting = true
-	defer func() { d.retargeting = false }()
-	retarget := func(t *catalog.TypeRef) {
-		if row.CompositeClass(*t) == uint32(old.ID) {
-			*t = row.CompositeOID(uint32(next.ID)) | *t&1 // The lowest bit marks the array type.
-		}
-	}
-	for _, r := range routinesOfRows(d.s.snapshot(), old.ID) {
-		r = new(*r)
-		r.Params = slices.Clone(r.Params)
-		for i := range r.Params {
-			retarget(&r.Params[i].Type)
-		}
-		retarget(&r.Result)
-		retarget(&r.Fold.State)
-		if err := d.add(&catalog.Record{ID: r.ID, Routine: r}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // routinesDeclaredWith lists the routines whose declarations name certain types.
 func routinesDeclaredWith(snap *catalog.Snapshot, meant func(catalog.TypeRef) bool) []*catalog.Routine {
 	return slices.DeleteFunc(snap.Routines(), func(r *catalog.Routine) bool { return !slices.ContainsFunc(r.Types(), meant) })
 }
 
-func routinesOfRows(snap *catalog.Snapshot, relation delta.RelationID) []*catalog.Routine {
-	return routinesDeclaredWith(snap, func(t catalog.TypeRef) bool { return row.CompositeClass(snap.CurrentType(t)) == uint32(relation) })
+func routinesOfRows(snap *catalog.Snapshot, oid delta.RelationID) []*catalog.Routine {
+	return routinesDeclaredWith(snap, func(t catalog.TypeRef) bool { return row.CompositeClass(snap.CurrentType(t)) == uint32(oid) })
 }
 
 func stillNeeded(what, by string) error {
@@ -189,7 +165,7 @@ func (d *definer) droppedRoutines(st *plan.Drop) ([]*catalog.Routine, error) {
 	}
 	for _, rel := range relations {
 		d.doomed = append(d.doomed, rel.ID)
-		for _, r := range append(routinesOfRows(d.s.snapshot(), rel.ID), routinesUsing(d.s.snapshot(), rel)...) {
+		for _, r := range append(routinesOfRows(d.s.snapshot(), rel.OID()), routinesUsing(d.s.snapshot(), rel)...) {
 			if slices.Contains(list, r) {
 				continue
 			}

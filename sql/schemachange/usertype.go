@@ -62,6 +62,9 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 		return errs.SQL(codes.SerializationFailure, "type %q was changed concurrently", st.Old.Name).WithHint("Retry the statement.")
 	}
 	next := *st.New
+	if gainsAttributes(st.Old, &next) && d.hasFieldsInUse(st.Old) {
+		return d.addAttributes(ctx, st.Old, &next)
+	}
 	if renamesLabel(st.Old, &next) {
 		s.warnOfPublishedLabels(st)
 		if err := d.respell(&next); err != nil {

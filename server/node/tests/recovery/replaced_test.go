@@ -44,9 +44,9 @@ func TestReplacedViews(t *testing.T) {
 		check(query)
 	}
 	for statement, says := range map[string]string{
-		"CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT v, n FROM named":          "infinite recursion",
-		"DROP MATERIALIZED VIEW m":                                                 "other objects depend on it",
-		"CREATE OR REPLACE MATERIALIZED VIEW follows AS SELECT 'text'::text AS id": "cannot change data type",
+		"CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT v, n FROM named": "infinite recursion",
+		"DROP MATERIALIZED VIEW m": "other objects depend on it",
+		"CREATE OR REPLACE MATERIALIZED VIEW m AS SELECT v::text, 0::bigint AS n FROM t": "cannot change the type of column v",
 	} {
 		if _, err := c.Exec(t.Context(), statement); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%s: %v, want %q", statement, err, says)
