@@ -83,6 +83,8 @@ func (s *Changer) execute(ctx context.Context, st plan.Statement) error {
 		return s.dropPublications(ctx, st)
 	case *plan.CreateSchema:
 		return s.createSchema(ctx, st)
+	case *plan.RenameSchema:
+		return s.renameSchema(ctx, st)
 	case *plan.Comment:
 		return s.comment(ctx, st)
 	case *plan.SetPolicy:

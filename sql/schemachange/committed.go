@@ -1,6 +1,7 @@
 package schemachange
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -42,6 +43,17 @@ func (s *Changer) keepDistinct(next *catalog.Relation) {
 	isUnchanged := next.SameRows(old) && old.SameRows(committed)
 	if next.SameRows(committed) && !isUnchanged {
 		next.Generation = old.Generation + 1
+	}
+}
+
+// passMeaning notes in a new version of a materialized view, which may be nil, since which version it has had its text. A later statement of
+// the transaction may respell that text, and the runner compares the result with the committed version.
+func (s *Changer) passMeaning(next *catalog.Relation) {
+	if next == nil || next.Kind != catalog.MaterializedView || !next.Canonical {
+		return
+	}
+	if old, exists := s.snapshot().ByID(next.ID); exists && old.Query == next.Query {
+		next.Respelled = cmp.Or(old.Respelled, old.Version)
 	}
 }
 

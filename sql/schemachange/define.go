@@ -48,8 +48,6 @@ type definer struct {
 	kept delta.RelationID
 	// respelling is set while the records of a Respelling are added, which checks the routines when it has them all.
 	respelling bool
-	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
-	retargeting bool
 	// emptying is set while tables get empty successors, over which their views are computed again.
 	emptying bool
 }
@@ -145,6 +143,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if r.Relation != nil && hasRecords(r.Relation) && !d.awaitsRaise(r) {
 			r.Relation.Mapping = d.s.db.chooseMapping()
 		}
+		d.s.passMeaning(r.Relation)
 		d.s.keepDistinct(r.Relation)
 		if err := d.completeStages(r); err != nil {
 			return err

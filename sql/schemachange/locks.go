@@ -280,7 +280,7 @@ func writesAlike(a, b *catalog.Relation) bool { return reflect.DeepEqual(forWrit
 func forWriters(rel *catalog.Relation) *catalog.Relation {
 	r := clone(rel)
 	r.Version, r.Since, r.RowsSince, r.Program, r.Enums = 0, log.Position{}, log.Position{}, nil, catalog.Enums{}
-	r.Comment, r.Comments, r.Access, r.KeyName = "", nil, catalog.Access{}, ""
+	r.Comment, r.Comments, r.Access, r.KeyName, r.Respelled = "", nil, catalog.Access{}, "", 0
 	r.Columns = slices.Clone(r.Columns)
 	for i := range r.Columns {
 		r.Columns[i].Comment, r.Columns[i].ACL = "", nil
