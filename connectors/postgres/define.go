@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,7 +42,7 @@ func (d *definer) try(ctx context.Context, text string) {
 
 // schema returns the schema for an object of a source schema, and creates it when it is missing.
 func (d *definer) schema(ctx context.Context, name string) (string, error) {
-	name = cmp.Or(d.src.sub.Schema, name)
+	name = d.src.localSchema(d.Catalog(), name)
 	if _, ok := d.Catalog().Namespace(name); ok {
 		return name, nil
 	}

@@ -60,6 +60,17 @@ func TestTablesAreCreatedByTheSourcesDefinition(t *testing.T) {
 	})
 }
 
+func TestSubscriptionFollowsItsRenamedSchema(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY)", "CREATE PUBLICATION p FOR ALL TABLES")
+	p.local(p.create() + "WITH (schema = 'shop')")
+	p.ready()
+	p.local("ALTER SCHEMA shop RENAME TO store")
+	p.source("CREATE TYPE mood AS ENUM ('sad'); ALTER TABLE t ADD m mood", "INSERT INTO t VALUES (1, 'sad')")
+	p.await(p.here, "SELECT count(*) FROM store.t", "1")
+	p.await(p.here, "SELECT id, pg_typeof(m)::text FROM store.t", "1|store.mood")
+}
+
 func TestAlterTableIsFollowed(t *testing.T) {
 	onEachVersion(t, func(p *pair) {
 		p.source(`CREATE TYPE mood AS ENUM ('sad', 'fine'); CREATE TABLE t (id serial PRIMARY KEY, a text, b text NOT NULL DEFAULT 'b', m mood);

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -159,7 +158,7 @@ func (m *monitor) lookAtTables(ctx context.Context, src *source) error {
 	var gone, added, replaced []string
 	snap := m.catalog.Current().In(src.sub.Database)
 	for _, t := range tables {
-		switch rel, named := snap.Lookup(cmp.Or(src.sub.Schema, t.Schema), t.Name); {
+		switch rel, named := snap.Lookup(src.localSchema(snap, t.Schema), t.Name); {
 		case !t.Published:
 			gone, fingerprints[t.OID] = append(gone, t.Text), unpublished
 		case named && ours[rel.Topic] != 0 && ours[rel.Topic] != t.OID:

@@ -37,6 +37,14 @@ type source struct {
 	sub *catalog.Subscription
 }
 
+// localSchema returns the schema that receives the objects of a source schema. The subscription's may have been renamed since it was started.
+func (s *source) localSchema(snap *catalog.Snapshot, name string) string {
+	if now, exists := snap.Subscription(s.sub.Name); exists && now.ID == s.sub.ID {
+		return cmp.Or(now.Schema, name)
+	}
+	return cmp.Or(s.sub.Schema, name)
+}
+
 func parseConnection(text string) (*pgx.ConnConfig, error) {
 	config, err := pgx.ParseConfig(text)
 	if err != nil { // its message may quote the password
