@@ -230,7 +230,7 @@ func (r *run) loseCheckpoint(o Operation) error {
 		return err
 	}
 	s := r.servers[0]
-	if len(r.servers) > 1 || len(r.swappedTables) > 0 || r.model.worlds[0].of("definitions")[lookupView] != nil {
+	if len(r.servers) > 1 || len(r.swappedSchemas) > 0 || r.model.worlds[0].of("definitions")[lookupView] != nil {
 		return nil
 	}
 	if o.has("kill") {

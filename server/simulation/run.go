@@ -112,8 +112,8 @@ type run struct {
 	hadStoppedView bool
 	// hasLostCheckpoint is set once views may have been computed again from the rows that were left, which a restore does not repeat.
 	hasLostCheckpoint bool
-	// swappedTables are the tables that the operation "swap" has tried to create.
-	swappedTables []string
+	// swappedSchemas are the names that the operation "swap" has tried to give to schemas.
+	swappedSchemas []string
 	// censusStage counts the censusDefinitions that have been run.
 	censusStage int
 	// exited receives the address of a node that has ended its own process.

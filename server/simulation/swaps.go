@@ -1,22 +1,27 @@
 package simulation
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // The operation "swap" moves a view with a temporal join to a new table, and drops the table that the view has read so far. Its objects have
-// a schema of their own, which the model does not know. Instead, each event carries the price that the view must find for it.
+// schemas of their own, which the model does not know. Instead, each event carries the price that the view must find for it.
 
 const swapSchema = "passingswap"
 
-// swap moves the view to a new table of prices twice, with some sales after each move. With "view", the temporal join reads a view of
-// that table.
+// swap moves the view to a new table of prices twice, with some sales after each move. Between those it renames the schema of the table. With
+// "view", the temporal join reads a view of that table.
 func (r *run) swap(o Operation) error {
 	for range 2 {
-		prices := swapSchema + ".prices" + r.source.next()
-		raise := "UPDATE " + prices + " SET price = price + 1"
-		sell := "INSERT INTO " + swapSchema + ".sales TABLE " + prices
-		move := defineSwap(prices, r.swappedTables, o.has("view"))
-		r.swappedTables = append(r.swappedTables, prices)
-		for _, sql := range []string{move, raise, sell, raise, sell} {
+		schema := swapSchema + r.source.next()
+		raiseAndSell := func(schema string) []string {
+			return []string{"UPDATE " + schema + ".prices SET price = price + 1", "INSERT INTO " + swapSchema + ".sales TABLE " + schema + ".prices"}
+		}
+		move := defineSwap(schema, r.swappedSchemas, o.has("view"))
+		rename := "ALTER SCHEMA " + schema + " RENAME TO " + schema + "_renamed"
+		r.swappedSchemas = append(r.swappedSchemas, schema, schema+"_renamed")
+		for _, sql := range slices.Concat([]string{move}, raiseAndSell(schema), []string{rename}, raiseAndSell(schema+"_renamed")) {
 			// After a failure it is unknown which table the view reads, so nothing more may be sold.
 			if _, err := r.client.query(r.leader(), sql); err != nil {
 				return r.judge(sql, err)
@@ -26,8 +31,9 @@ func (r *run) swap(o Operation) error {
 	return nil
 }
 
-// defineSwap returns a transaction that creates a table of prices, makes the view read it, and drops the earlier tables.
-func defineSwap(prices string, earlier []string, readsView bool) string {
+// defineSwap returns a transaction that creates a schema with a table of prices, makes the view read it, and drops the earlier schemas.
+func defineSwap(schema string, earlier []string, readsView bool) string {
+	prices := schema + ".prices"
 	input := prices
 	if readsView {
 		input += "_copy"
@@ -35,20 +41,21 @@ func defineSwap(prices string, earlier []string, readsView bool) string {
 	statements := []string{
 		"CREATE SCHEMA IF NOT EXISTS @",
 		"CREATE TABLE IF NOT EXISTS @.sales (item int, expected int) WITH (append_only)",
+		"CREATE SCHEMA " + schema,
 		"CREATE TABLE " + prices + " (item int PRIMARY KEY, price int)",
 		"INSERT INTO " + prices + " VALUES (1, 0)",
 		"CREATE MATERIALIZED VIEW " + prices + "_copy AS TABLE " + prices,
 		"CREATE OR REPLACE MATERIALIZED VIEW @.priced AS SELECT s.expected, p.price FROM @.sales s LEFT JOIN lookup(" + input + ") p USING (item)",
 	}
-	for _, table := range earlier {
-		statements = append(statements, "DROP TABLE IF EXISTS "+table+" CASCADE")
+	for _, name := range earlier {
+		statements = append(statements, "DROP SCHEMA IF EXISTS "+name+" CASCADE")
 	}
 	return strings.ReplaceAll(strings.Join(statements, "; "), "@", swapSchema)
 }
 
 // checkSwaps checks that the view has each sale once, with the price that applied to it.
 func (in *inspection) checkSwaps() error {
-	if len(in.swappedTables) == 0 {
+	if len(in.swappedSchemas) == 0 {
 		return nil
 	}
 	const sales, priced = "SELECT expected, expected AS price FROM " + swapSchema + ".sales", "TABLE " + swapSchema + ".priced"

@@ -242,6 +242,8 @@ func TestAccessWithoutABreakKeepsThePast(t *testing.T) {
 		{"GRANT CONNECT ON DATABASE miracledb TO ann", "REVOKE CONNECT ON DATABASE miracledb FROM PUBLIC"},
 		{"GRANT readers TO ann", "GRANT SELECT ON t TO readers", "REVOKE SELECT ON t FROM ann"},
 		{"ALTER TABLE t SET SCHEMA other", "ALTER TABLE other.t SET SCHEMA public"},
+		{"ALTER SCHEMA public RENAME TO aside", "ALTER SCHEMA aside RENAME TO public"},
+		{"ALTER SCHEMA public RENAME TO aside; ALTER SCHEMA aside RENAME TO last; ALTER SCHEMA last RENAME TO public"},
 	} {
 		nodetest.Exec(t, admin, steps...)
 		wantAsOf(t, fixture.ConnectAs(t, s, "ann"), before, "TABLE t", "1")
