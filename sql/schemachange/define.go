@@ -46,8 +46,8 @@ type definer struct {
 	deletesTopics bool
 	// kept is the raw relation that keepTopic is adding. Its database and its owner are not the session's.
 	kept delta.RelationID
-	// retargeting is set while routines get the new OID of a row type, which does not change what they do.
-	retargeting bool
+	// respelling is set while the records of a Respelling are added, which checks the routines when it has them all.
+	respelling bool
 	// emptying is set while tables get empty successors, over which their views are computed again.
 	emptying bool
 	// truncates is set for TRUNCATE of streams, whose privilege covers the views over them.
@@ -145,6 +145,7 @@ func (d *definer) add(rs ...*catalog.Record) error {
 		if r.Relation != nil && hasRecords(r.Relation) && !d.awaitsRaise(r) {
 			r.Relation.Mapping = d.s.db.chooseMapping()
 		}
+		d.s.passMeaning(r.Relation)
 		d.s.keepDistinct(r.Relation)
 		d.s.keepReprocessed(r.Relation)
 		if err := d.completeStages(r); err != nil {
