@@ -86,7 +86,7 @@ func (m Migration) alignInputs(view *catalog.Relation) (widened, nullable *catal
 		}
 		columns := slices.Clone(was.Columns)
 		for i := range columns { // A view that reads a converted column of a stream has got another Generation, and is not judged.
-			if was.Kind == catalog.Stream && !columns[i].Type.Same(is.Columns[i].Type) {
+			if now := is.Columns[i].Type; was.Kind == catalog.Stream && !columns[i].Type.Same(now) && !now.HasAddedField() {
 				columns[i].Type, columns[i].Collation, columns[i].Before = is.Columns[i].Type, is.Columns[i].Collation, nil
 			}
 		}
