@@ -267,6 +267,12 @@ type Relation struct {
 	KeepsRows bool `json:"keeps_rows,omitempty"`
 	// KeptForReaders says that it has kept them only because they were published or read by other views. Its inputs were whole.
 	KeptForReaders bool `json:"kept_for_readers,omitempty"`
+	// Unfilled are the columns that a replacement has added while it kept rows. They stay NULL in those rows.
+	Unfilled []int `json:"unfilled,omitempty"`
+	// Discards counts the replacements WITH (discard_expired). Each accepts what the view has lost until then. DiscardsExpired says that the
+	// present query was defined so, and that its kept groups may therefore ignore the rows that they cannot merge.
+	Discards        uint64 `json:"discards,omitempty"`
+	DiscardsExpired bool   `json:"discards_expired,omitempty"`
 	// TimeZone is the zone in which a materialized view computes. Empty means UTC.
 	TimeZone string `json:"time_zone,omitempty"`
 	// Generation counts the events that require the rows to be computed again although Query is the same: repairs, and changes elsewhere,

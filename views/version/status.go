@@ -18,6 +18,8 @@ type Status struct {
 	Read, Total int64
 	// Broken is the reason why the view is no longer maintained.
 	Broken error
+	// HoldsUntil is set while the view takes no events, and is the time until which it keeps the rows of its inputs from expiring.
+	HoldsUntil time.Time
 	// Unavailable is set if a shard that the view needs has not answered.
 	Unavailable error
 	// Faults counts the rows on which the view fails. Failure is set while it cannot be read because of faults, its own or those of its inputs.

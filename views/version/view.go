@@ -20,15 +20,20 @@ import (
 // the definition takes effect.
 var ErrSuperseded = errs.New(errs.Unavailable, "the view is being dropped or replaced")
 
+// ErrInexact is in the State.Broken of a view whose rows may differ from those of its query, until its owner accepts that.
+var ErrInexact = errs.New(errs.Unavailable, "its rows may be wrong")
+
 // State is what is known of a materialized view at a Position, apart from its rows.
 type State struct {
 	// Changed is the Position of the view's last change. It lets callers cache what they derive from the rows. It is zero if the view has
 	// not changed since the server started.
 	Changed log.Position
-	// Broken is the reason why the view is no longer maintained. Readable allows its rows to be read nevertheless, because they exist
-	// nowhere else.
+	// Broken is the reason why the view no longer follows its query. Readable lets a session that accepts stale rows read it nevertheless,
+	// because its rows may exist nowhere else.
 	Broken   error
 	Readable bool
+	// IsRunning says that a Broken view still takes its input, and that only a loss of its own or of an input (ErrInexact) keeps it from being read.
+	IsRunning bool
 	// HasPast says that a Broken view may have rows that do not follow from the present rows of its inputs.
 	HasPast bool
 	// Closing has the event times that this shard has seen, for a sharded view that waits for a watermark.
@@ -38,6 +43,9 @@ type State struct {
 	Watermarks []int64
 	Exported   map[int]int64
 }
+
+// IsStopped reports whether the view, or a view that it reads, no longer takes its input.
+func (s *State) IsStopped() bool { return s.Broken != nil && !s.IsRunning }
 
 // View is a materialized view in a version.
 type View struct {
@@ -159,3 +167,7 @@ func Inspect(l *views.Latest[*Version], rel *catalog.Relation, fn func(*Version)
 		fn(held.Value)
 	}
 }
+
+// AdviceIfInexact is the hint for ErrInexact.
+const AdviceIfInexact = "Restore a backup, or accept the loss: run CREATE OR REPLACE MATERIALIZED VIEW ... WITH (discard_expired), with the same query or another. " +
+	"SET miracledb.read = stale reads the rows as they are."
