@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -13,12 +14,15 @@ import (
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/connectors/identity"
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/kafka"
 	"github.com/miracledb/miracledb/server/node/datadir"
 	"github.com/miracledb/miracledb/server/node/mode"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/schemachange"
+	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -189,7 +193,7 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 	for _, s := range n.Runner.Status() {
 		if v.Sees(s.Relation) {
 			version.Inspect(n.Versions, s.Relation, func(at *version.Version) { h.Alarms = append(h.Alarms, viewAlarms(at, &s, v, n.Runner.Now())...) })
-			h.Alarms = append(h.Alarms, lagAlarms(&s, v)...)
+			h.Alarms = slices.Concat(h.Alarms, lagAlarms(&s, v), n.definitionAlarms(&s, v))
 		}
 	}
 }
@@ -198,8 +202,11 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer, now time.Time) (alarms []httpapi.Alarm) {
 	rel := s.Relation
 	if err := cmp.Or(dist.Stopped(at, rel), s.Broken); err != nil {
-		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)),
-			Hint: "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."}}
+		hint := "Remove the cause, then run CREATE OR REPLACE MATERIALIZED VIEW."
+		if errors.Is(err, version.ErrInexact) {
+			hint = version.AdviceIfInexact
+		}
+		return []httpapi.Alarm{{Severity: "error", Message: fmt.Sprintf("view %q has stopped: %s", rel.Name, v.Reason(rel, err)), Hint: hint}}
 	}
 	if !s.Backfilling {
 		alarms = faultAlarms(at, rel, v)
@@ -208,6 +215,30 @@ func viewAlarms(at *version.Version, s *version.Status, v httpapi.Viewer, now ti
 				alarms = append(alarms, httpapi.Alarm{Severity: "warning", Message: fmt.Sprintf("view %q: %s", rel.Name, w.Text), Hint: w.Hint})
 			}
 		}
+	}
+	return alarms
+}
+
+// definitionAlarms returns the alarms of a view that do not come from its rows.
+func (n *Node) definitionAlarms(s *version.Status, v httpapi.Viewer) (alarms []httpapi.Alarm) {
+	rel, raise := s.Relation, mode.AppendAlarms(&alarms)
+	if until := s.HoldsUntil; !until.IsZero() {
+		raise("warning", fmt.Sprintf("view %q takes no events, and keeps those of its inputs from expiring until %s", rel.Name, until.UTC().Format(time.RFC3339)),
+			"If it resumes later, it may have lost events, and then fails.")
+	}
+	if rel.Since.IsZero() { // Its definition has not committed.
+		return alarms
+	}
+	if schemachange.NeedsCorrection(rel, n.Catalog.Current()) {
+		raise("warning", fmt.Sprintf("view %q follows the rules of an earlier release, which this one has corrected, and could not be computed again", rel.Name),
+			"Its rows may be wrong. Create a view with the same query beside it, and drop this one.")
+	}
+	hasPolicies := func(in *catalog.Relation) bool { return in != rel && in.Security.Enabled }
+	if !slices.ContainsFunc(n.Catalog.Current().WithSources(rel), hasPolicies) {
+		return alarms
+	}
+	if err := n.term().Database.MayFollow(rel.OwnerID(), rel); errs.Is(err, errs.Denied) {
+		raise("error", fmt.Sprintf("view %q cannot be read by its owner: %s", rel.Name, v.Reason(rel, err)), "Give the view to a role that sees all rows of its inputs, or drop it.")
 	}
 	return alarms
 }

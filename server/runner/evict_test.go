@@ -398,7 +398,9 @@ func TestMissingFileOfACheckpointIsReported(t *testing.T) {
 	if err := checkpoint.FindDamage(vfs.Default, dir); !errs.Is(err, errs.Corrupt) {
 		t.Errorf("the damage is %v", err)
 	}
-	nodetest.Eventually(t, latest(t, nodetest.StartOn(t, s.Data)), "SELECT state, warning LIKE '%gap:%' FROM miracledb_views", "live|t")
+	c = latest(t, nodetest.StartOn(t, s.Data))
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (1)")
+	answers(t, c, "TABLE v", "1|2")
 }
 
 func TestDamagedManifestIsReported(t *testing.T) {

@@ -254,7 +254,7 @@ func TestLargeChangeInPieces(t *testing.T) {
 	}
 }
 
-// A group of a tier outgrows the memory, and cannot move to disk. Its rows stay readable, and a leaner query continues them.
+// A group of a tier outgrows the memory, and cannot move to disk. Its rows can be read only as stale, and a leaner query continues them.
 func TestAStoppedTierResumes(t *testing.T) {
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
 	c := latest(t, s)
@@ -264,12 +264,16 @@ func TestAStoppedTierResumes(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
 	nodetest.Exec(t, c, "ALTER TABLE s SET (retention = '1 day')")
 	for i := range 40 {
-		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s SELECT '2024-01-02', generate_series(%d, %[1]d + 499)", i*500), "TABLE tier")
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO s SELECT '2024-01-02', generate_series(%d, %[1]d + 499)", i*500))
+		_, _ = nodetest.TextErr(t.Context(), c, "TABLE tier") // This only waits for the view.
 	}
+	fails(t, c, "TABLE copy", "55000")
+	nodetest.Exec(t, c, "SET miracledb.read = stale")
 	answers(t, c, "SELECT state, (SELECT count FROM copy ORDER BY at LIMIT 1) FROM miracledb_views WHERE name = 'tier'", "stopped|1")
-	nodetest.Exec(t, c, fmt.Sprintf(tier, "id::text"), "INSERT INTO s VALUES ('2024-01-02', 1)")
+	nodetest.Exec(t, c, "SET miracledb.read = latest")
+	fails(t, c, fmt.Sprintf(tier, "id::text"), "55000") // The stored row of the first day could take no more events.
+	nodetest.Exec(t, c, strings.Replace(fmt.Sprintf(tier, "id::text"), " AS ", " WITH (discard_expired) AS ", 1), "INSERT INTO s VALUES ('2024-01-02', 1)")
 	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|4001\n2024-01-02|20001|1")
-	answers(t, c, "SELECT state, warning LIKE '%gap: the view resumed at %, after a stop%' FROM miracledb_views WHERE name = 'tier'", "live|t")
 }
 
 func TestViewResumesOnceItsCycleIsDeleted(t *testing.T) {

@@ -137,7 +137,7 @@ func TestGroupsOutliveDamagedState(t *testing.T) {
 	}
 }
 
-func TestCoarserTiersWarnOfAGap(t *testing.T) {
+func TestCoarserTiersTakeTheEventsThatATierHasMissed(t *testing.T) {
 	query := groupsWithHistory["tier"]
 	c, trigger := latest(t, nodetest.Start(t)), filepath.Join(t.TempDir(), "panic")
 	createTwins(t, c, query, fmt.Sprintf("zk_verify('%s', e.id = 40)", trigger))
@@ -147,7 +147,7 @@ func TestCoarserTiersWarnOfAGap(t *testing.T) {
 	addEvents(t, c, 31, 60)
 	nodetest.Eventually(t, c, "SELECT state FROM miracledb_views WHERE name = 'v'", "stopped")
 	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS "+fmt.Sprintf(query, "true"))
-	answers(t, c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap:%' ORDER BY 1", "months\nv\nyears")
+	answers(t, c, "SELECT sum FROM years", "60")
 }
 
 // The rows of grouping sets cannot be continued, and lookup cannot be repeated.
@@ -170,4 +170,6 @@ func TestReplacementWarnsIfTheViewStaysStopped(t *testing.T) {
 		t.Errorf("the warnings are %q", warnings)
 	}
 	answers(t, c, "SELECT state, error LIKE '%read by lookup%' FROM miracledb_views", "stopped|t")
+	nodetest.Exec(t, c, "CREATE OR REPLACE "+strings.Replace(view, " AS ", " WITH (discard_expired) AS ", 1))
+	answers(t, c, "TABLE v ORDER BY 1", "1|1\n|1")
 }

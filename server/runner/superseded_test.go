@@ -52,7 +52,7 @@ func TestReplacementOfAViewThatIsBehindChangesNoRows(t *testing.T) {
 			nodetest.Exec(t, c, "UPDATE prices SET price = 99")
 			replaceWhileHeld(t, s, other, "CREATE OR REPLACE MATERIALIZED VIEW "+strings.Replace(test.held, "$gate", "id > 0", 1), open)
 			answers(t, c, test.query, test.want)
-			answers(t, c, "SELECT count(*) FROM miracledb_views WHERE warning LIKE '%gap%'", "0")
+			answers(t, c, "SELECT count(*) FROM miracledb_views WHERE error IS NOT NULL", "0")
 		})
 	}
 }

@@ -223,7 +223,7 @@ func (r *run) flush(o Operation) error {
 	return r.judge("a flush", err)
 }
 
-// loseCheckpoint ends a single node, and removes the saved state of its views. It leaves out the runs in which the manual allows a gap then:
+// loseCheckpoint ends a single node, and removes the saved state of its views. It leaves out the runs in which the manual lets a view fail then:
 // those with a temporal join. A member of a cluster would not compute its final views again.
 func (r *run) loseCheckpoint(o Operation) error {
 	if err := r.check(Operation{}); err != nil {

@@ -2,11 +2,8 @@ package ivm
 
 import (
 	"bytes"
-	"fmt"
 	"math"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -57,9 +54,9 @@ type history struct {
 	// floors is for a view with emit = 'on_window_close' for which an earlier release has not stored how much input it had read (Progress). It has the
 	// greatest stored value of each window column. A computed row is new only if it exceeds one of these values. Other rows were emitted before.
 	floors []int64
-	// resumedAt is the log's time when the view resumed after a stop, or 0 if it has missed nothing. inexactChanges counts the changes that could not be
-	// applied exactly to stored rows.
-	resumedAt, inexactChanges int64
+	// loss is where the history reports a change that it cannot apply exactly. unfilled is catalog.Relation.Unfilled.
+	loss     *Loss
+	unfilled []int
 
 	// lacksInput and firstBucket are set while Keep reads the view's stored rows, and are not needed after the backfill that follows.
 	// lacksInput reports whether some input rows of a stored row's group may have expired, so that the backfill cannot compute the group.
@@ -70,12 +67,13 @@ type history struct {
 	hasClosingWindows bool
 	// missed counts, for each input, the events that arrived while the view was stopped. It is nil unless Program.TakeMissed has set it.
 	missed map[delta.RelationID]int
+	isRead bool
 	key    []byte
 }
 
 func newHistory(p *Program) *history {
 	h := &history{continuation: p.continuation(), schema: &row.Schema{}, timeColumn: -1, firstBucket: op.Never, forgottenBefore: op.Before}
-	h.rows.disk = &p.timed.disk
+	h.rows.disk, h.loss, h.unfilled = &p.timed.disk, &p.timed.loss, p.timed.unfilled
 	for _, c := range p.Output {
 		h.schema.Columns = append(h.schema.Columns, row.Column{Name: c.Name, Type: c.Type})
 	}
@@ -156,15 +154,11 @@ func (p *Program) LacksInput(expiry Expiry) bool {
 }
 
 // Continue makes a new Program keep the view's stored rows that a Fill cannot compute, because their input has expired. The Program must be
-// Continuable. The caller then passes each stored row to Keep, and calls FinishKeeping and Fill. gap is the log's current time if the view
-// has missed ticks, and zero otherwise.
-func (p *Program) Continue(expiry Expiry, gap time.Time) error {
+// Continuable. The caller then passes each stored row to Keep, and calls FinishKeeping and Fill.
+func (p *Program) Continue(expiry Expiry) error {
 	h := newHistory(p)
 	p.timed.history = h
 	h.lacksInput = func(row.Row) bool { return true }
-	if !gap.IsZero() {
-		h.resumedAt = gap.UnixMicro()
-	}
 	newest, _ := p.findExpiredInput(expiry, h.timeline)
 	if newest == op.Never { // The expired rows may have belonged to any group, so all stored rows are kept.
 		return nil
@@ -213,11 +207,17 @@ func (p *Program) Keep(r row.Row, weight int64) (bool, error) {
 	})
 }
 
-// FinishKeeping must be called after the last Keep. It makes the view warn of inexact results if the old circuit may have had state that no
-// stored row shows, because that state is lost. Such state is an open window with expired input, or a group with a fault.
+// FinishKeeping must be called after the last Keep. It reports a Loss if the old circuit may have had state that no
+// stored row shows, because that state is lost. Such state is an open window with expired input, a group with a fault, and a group that
+// HAVING leaves out.
 func (p *Program) FinishKeeping(expiry Expiry, hadFaults bool) {
 	h := p.timed.history
-	lost := hadFaults
+	if hadFaults {
+		h.loss.note(lostFailed)
+	}
+	if h.shape == groupedRows && h.filtered {
+		h.loss.note(lostFiltered)
+	}
 	if h.shape == finalRows {
 		for _, s := range p.timed.finalWatermarks.awaited {
 			if !s.relation.Expires() {
@@ -225,11 +225,13 @@ func (p *Program) FinishKeeping(expiry Expiry, hadFaults bool) {
 			}
 			newest, hasExpired := expiry(s.relation, s.column)
 			// The windows of the expired events are known to have closed only if the view has stored a window that is later than all of them.
-			lost = lost || hasExpired && !slices.ContainsFunc(h.floors, func(closed int64) bool { return newest < closed })
+			if hasExpired && !slices.ContainsFunc(h.floors, func(closed int64) bool { return newest < closed }) {
+				h.loss.note(lostOpenRows)
+			}
 		}
-	}
-	if lost {
-		h.inexactChanges++
+		if len(p.timed.lookupStreams) > 0 {
+			h.loss.note(lostLookups)
+		}
 	}
 }
 
@@ -421,14 +423,14 @@ func (h *history) mergeAll(b processors.Batch) (processors.Batch, error) {
 
 // merge returns the stored row of a group after a change.
 func (h *history) merge(change *groupChange) []byte {
-	// Without a merger, some column cannot be merged, such as an average. The stored row stays, and the view warns that it is inexact.
+	// Without a merger, some column cannot be merged, such as an average. The stored row stays.
 	if h.merger == nil {
-		h.inexactChanges++
+		h.loss.note(LostChange)
 		return change.stored.row
 	}
-	merged, whole := h.merger.merge(h.decode(change.stored.row), change.rows[0], change.rows[1])
+	merged, whole := h.merger.merge(h.decode(change.stored.row), change.rows[0], change.rows[1], h.unfilled)
 	if !whole {
-		h.inexactChanges++
+		h.loss.note(LostChange)
 	}
 	return row.EncodeRow(nil, merged)
 }
@@ -540,20 +542,4 @@ func (h *history) movable() limit.Bytes {
 		return 0
 	}
 	return h.rows.movable()
-}
-
-// warnings returns the warnings that tell the user why the view's rows may be incomplete or inexact. h may be nil.
-func (h *history) warnings() (texts []string) {
-	if h == nil {
-		return nil
-	}
-	if h.resumedAt != 0 {
-		lacking := map[shape]string{groupedRows: "in the groups that had lost input, and where they have expired since", finalRows: "where they have expired since, and may count rows that were late"}[h.shape]
-		texts = append(texts, strings.TrimSpace(fmt.Sprintf("gap: the view resumed at %s, after a stop or a replacement of its input; it may lack the rows that came meanwhile %s",
-			time.UnixMicro(h.resumedAt).UTC().Format(time.RFC3339), lacking)))
-	}
-	if h.inexactChanges > 0 {
-		texts = append(texts, "gap: some results could not be continued exactly, because their input had expired, had failed, was late, or was looked up again")
-	}
-	return texts
 }

@@ -73,6 +73,19 @@ func (p *Program) FreezesKeptGroups() bool {
 	return c.shape == groupedRows && newMerger(c, p) == nil
 }
 
+// KeepsGroups reports whether the rows that the view would keep are groups, which later input changes.
+func (p *Program) KeepsGroups() bool { return p.continuation().shape == groupedRows }
+
+// MergesExactly reports whether a group whose stored row the view has kept would take later events exactly.
+func (p *Program) MergesExactly() bool {
+	c := p.continuation()
+	if c.shape != groupedRows {
+		return false
+	}
+	m := newMerger(c, p)
+	return m != nil && !slices.Contains(slices.Collect(maps.Values(m.rounded)), true)
+}
+
 // FreezesPresent reports whether current events would fall into a group that has stopped changing (see FreezesKeptGroups). The parameter
 // expired is the time up to which the input has expired, and now is the current time. Both are in Unix microseconds.
 func (p *Program) FreezesPresent(expired, now int64) bool {
@@ -250,15 +263,15 @@ func histogramRule(column int) mergeRule {
 }
 
 // merge applies the difference between the rows old and now to the stored row, and returns the result. whole is false if a part of the change
-// is left out or rounded. A stored NULL stays NULL, since the view may not have had that column when the row was stored. If a new value
-// cannot be computed, the stored row is returned unchanged.
-func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
+// is left out or rounded. A stored NULL stays NULL, since the view may not have had that column when the row was stored. That is expected
+// only of the columns in unfilled. If a new value cannot be computed, the stored row is returned unchanged.
+func (m *merger) merge(stored, old, now row.Row, unfilled []int) (merged row.Row, whole bool) {
 	merged, whole = slices.Clone(stored), true
 	var err error
 	for i, rule := range m.rules {
 		whole = whole && !m.rounded[i]
 		if stored[i].IsNull() {
-			whole = whole && now[i].IsNull()
+			whole = whole && (now[i].IsNull() || slices.Contains(unfilled, i))
 		} else if merged[i], err = rule(m, stored, old, now); errors.Is(err, errRetracted) {
 			whole = false
 		} else if err != nil {
@@ -269,7 +282,7 @@ func (m *merger) merge(stored, old, now row.Row) (merged row.Row, whole bool) {
 		value, err := f(m.ctx, merged)
 		switch {
 		case stored[i].IsNull():
-			whole = whole && err == nil && value.IsNull()
+			whole = whole && (err == nil && value.IsNull() || slices.Contains(unfilled, i))
 		case err != nil:
 			return stored, false
 		default:

@@ -73,6 +73,26 @@ func checkLookups(n plan.Node, seen map[*plan.Binding]bool) error {
 	return nil
 }
 
+// LooksUp reports whether the view reads a relation, and only through lookup().
+func (p *Program) LooksUp(id delta.RelationID) bool {
+	if len(p.timed.lookupStreams) == 0 {
+		return false
+	}
+	scans, lookups := 0, 0
+	visitNodes(p.node, func(n plan.Node) {
+		if s, ok := n.(*plan.Scan); ok && s.Relation.ID == id {
+			scans++
+			if s.Lookup {
+				lookups++
+			}
+		}
+	})
+	return lookups > 0 && lookups == scans
+}
+
+// HasLookups reports whether the view joins events with lookup().
+func (p *Program) HasLookups() bool { return len(p.timed.lookupStreams) > 0 }
+
 // eventsIn lists the streams that a plan reads.
 func eventsIn(n plan.Node) (streams []delta.RelationID) {
 	visitNodes(n, func(n plan.Node) {

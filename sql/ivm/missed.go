@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/processors/circuit"
+	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -24,7 +25,33 @@ func (p *Program) MergesMissedEvents() bool {
 
 // TakeMissed tells the view how many events it has missed while it was stopped, for each relation that Program.Events returns. The missed
 // events are the last rows of the relation. TakeMissed must be called after Continue and before Fill.
-func (p *Program) TakeMissed(missed map[delta.RelationID]int) { p.timed.history.missed = missed }
+// isRead says that other views read this view.
+func (p *Program) TakeMissed(missed map[delta.RelationID]int, isRead bool) {
+	p.timed.history.missed, p.timed.history.isRead = missed, isRead
+}
+
+// GroupsSingleEvents reports whether the view aggregates events that affect it each by itself. Its stored groups then hold all that their
+// events have contributed, which is not so with a join of two streams or a second grouping.
+func (p *Program) GroupsSingleEvents() bool {
+	top := p.continuation().top
+	if _, isAggregate := top.(*plan.Aggregate); !isAggregate || plan.HasSubquery(top) {
+		return false
+	}
+	isSingle := true
+	visitNodes(top.Inputs()[0], func(n plan.Node) {
+		switch n := n.(type) {
+		case *plan.Scan:
+			isSingle = isSingle && n.Relation.OnlyAdds()
+		case *plan.SetOperation:
+			isSingle = isSingle && n.Kind == plan.Union && n.All
+		case *plan.Filter, *plan.Project, *plan.ProjectSet:
+			isSingle = isSingle && !plan.HasSubquery(n)
+		default:
+			isSingle = false
+		}
+	})
+	return isSingle && !p.timed.readsClock
+}
 
 // fillWithMissed implements Fill after a call of TakeMissed. It backfills the operators with the events from before the view stopped, and then
 // applies the missed events as changes. Unlike an ordinary backfill, it therefore yields retractions too.
@@ -125,6 +152,11 @@ func (t *timedCircuit) stepMissed(ctx context.Context, at delta.Position, id del
 	if err != nil {
 		return err
 	}
-	t.program.Expired().Release() // Changes to time buckets that had expired before the stop are dropped, and do not reach coarser views.
+	// Changes to time buckets that had expired before the stop are dropped, and do not reach coarser views.
+	hidden := t.program.Expired()
+	if hidden.Len() > 0 && t.history.isRead {
+		t.loss.note(lostHidden)
+	}
+	hidden.Release()
 	return t.yieldOutput(out, yield)
 }

@@ -135,15 +135,16 @@ func (c *watermarkTracker) recordLatePoint() {
 // watermarks after the last step, in the form of a latePoint. The view's late points have the numbers in [firstLatePoint, end.number).
 type storedTimes struct {
 	clock, lateRows, firstLatePoint int64
-	// resumedAt is when the view resumed after missing rows, and inexactChanges counts the changes that it could not apply exactly.
-	resumedAt, inexactChanges int64
-	end                       latePoint
+	// hasLoss is the result of fieldCodec.releasedLoss.
+	hasLoss bool
+	end     latePoint
 	// streams has the state of each input in end.inputs.
 	streams []*eventStream
 }
 
 func (st *storedTimes) fields(f fieldCodec) {
-	f.int64s(&st.clock, &st.lateRows, &st.firstLatePoint, &st.resumedAt, &st.inexactChanges)
+	f.int64s(&st.clock, &st.lateRows, &st.firstLatePoint)
+	st.hasLoss = f.releasedLoss()
 	st.end.fields(f)
 	for i := range st.end.inputs {
 		if f.isDecoding() {
@@ -209,9 +210,6 @@ func (p *Program) Times() []byte {
 	t, st := p.timed, storedTimes{clock: op.Before}
 	if t.readsClock {
 		st.clock = t.now
-	}
-	if t.history != nil {
-		st.resumedAt, st.inexactChanges = t.history.resumedAt, t.history.inexactChanges
 	}
 	if c := t.watermarks; c != nil {
 		st.lateRows = c.lateRows

@@ -30,8 +30,7 @@ type Resumption struct {
 	// Missed has, for each relation that Program.Events returns, the number of rows that were appended after the Progress was stored.
 	Missed map[delta.RelationID]int
 	// Interrupted says that the view had stopped. Otherwise it has missed at most the one tick that has changed its definition.
-	// Lost says that some of the missed rows have expired.
-	Interrupted, Lost bool
+	Interrupted bool
 	// Failing says that the old query had failed on some rows, and that the view was waiting for a corrected query instead of skipping them.
 	Failing bool
 	// Empty says that the view has never had a row. The output of the replayed events is then emitted instead of discarded.
@@ -41,6 +40,9 @@ type Resumption struct {
 	// IfInexact, unless it is nil, is the error that Fill returns if it cannot rebuild the former state exactly. If it is nil, Fill succeeds
 	// in that case too.
 	IfInexact error
+	// FindsOtherRows reports whether lookup() may now find other rows than it did for the stored rows of an input from the given index on. If it
+	// is nil, that is assumed.
+	FindsOtherRows func(input delta.RelationID, first int) bool
 	// IsAwaited says that another view may close its windows by the watermark that this view passes on.
 	IsAwaited bool
 	// Replicated says that other members of a cluster compute the view too.
@@ -150,7 +152,7 @@ func (t *timedCircuit) resume(ctx context.Context, at delta.Position, read circu
 	if err != nil {
 		return err
 	}
-	if err := r.noteGaps(); err != nil {
+	if err := r.noteLoss(); err != nil {
 		return err
 	}
 	return r.catchUp(ctx, yield)

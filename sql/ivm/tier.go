@@ -39,6 +39,8 @@ type tier struct {
 	// canForget says that the groups of expired buckets can be removed, once the input retracts none of their rows. appendOnly says that the
 	// input never retracts a row. Otherwise the groups are removed only if the input is a tier that has forgotten those rows itself.
 	canForget, appendOnly bool
+	// keepsExpired is the argument of Program.KeepExpiredGroups.
+	keepsExpired bool
 
 	// The time buckets before horizon have expired, and are retracted from the view. Those before forgottenBefore are also removed from the state.
 	horizon, forgottenBefore int64
@@ -221,6 +223,9 @@ func (t *timedCircuit) stepTier(inputs map[delta.RelationID]delta.Delta, step st
 
 // forget removes the groups of expired time buckets from the state, as far as the input can no longer retract any of their rows.
 func (tr *tier) forget(in *keptInput) {
+	if tr.keepsExpired {
+		return
+	}
 	// forgottenBefore is written only when it changes. If this view has no retention, a view over it may read the field concurrently.
 	if before := tr.forgettableBefore(in); before != tr.forgottenBefore {
 		tr.forgottenBefore = before
@@ -233,7 +238,7 @@ func (tr *tier) forget(in *keptInput) {
 // bucket that it has removed from its own state.
 func (tr *tier) forgettableBefore(in *keptInput) int64 {
 	switch {
-	case !tr.canForget:
+	case !tr.canForget || tr.keepsExpired:
 	case tr.appendOnly:
 		return tr.horizon
 	case in != nil && in.finer != nil && tr.groupsBucketsOf(in.finer):

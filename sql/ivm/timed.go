@@ -135,6 +135,9 @@ type timedCircuit struct {
 	failed map[EventID]int64
 	// resumption is set between Program.Resume and the Fill.
 	resumption *Resumption
+	// loss is the next result of Program.TakeLoss. unfilled is the argument of Program.LeaveUnfilled.
+	loss     Loss
+	unfilled []int
 
 	inputs []delta.RelationID
 	// readsClock says that the query uses now(). The field now is the time that the operators have last got for it, and thresholds are the
@@ -147,7 +150,7 @@ type timedCircuit struct {
 	tier            *tier             // nil unless the view groups by a time bucket that can expire
 	// keptInputs are the inputs whose expired rows still count in the view's time buckets (keeps.go).
 	keptInputs []*keptInput
-	history    *history     // nil unless the view keeps rows of an earlier computation, or has warnings from a replay (gaps.go)
+	history    *history     // nil unless the view keeps rows of an earlier computation
 	disk       circuit.Disk // where the rows in history go when they leave memory
 	program    *Program
 	ownsRow    func(arrow.Record, int) bool // see Restrict

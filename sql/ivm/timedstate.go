@@ -97,6 +97,14 @@ func (f fieldCodec) count(n, most int) int {
 	return n
 }
 
+// releasedLoss passes the two words in which releases up to 0.20270105 recorded that a view had gone on inexactly, and reports whether
+// they say so. It writes zeros.
+func (f fieldCodec) releasedLoss() bool {
+	var resumedAt, inexactChanges int64
+	f.int64s(&resumedAt, &inexactChanges)
+	return resumedAt != 0 || inexactChanges != 0
+}
+
 func (f fieldCodec) progress(list *[]timeProgress) {
 	if n := f.count(len(*list), maxListLength); f.isDecoding() {
 		*list = make([]timeProgress, n)
@@ -206,9 +214,11 @@ func (t *timedCircuit) fields(f fieldCodec, version byte) error {
 }
 
 func (h *history) fields(f fieldCodec) error {
-	f.int64s(&h.resumedAt, &h.inexactChanges)
+	if f.releasedLoss() {
+		h.loss.note(LostEarlier)
+	}
 	// h.floors has the greatest stored value of each window column of a view that emits each row once (finalRows). If no floors are stored, that
-	// view has resumed from its Progress, and h has only warnings.
+	// view has resumed from its Progress, in an earlier release, which kept a history only to record a loss.
 	if n := f.count(len(h.floors), maxListLength); n == 0 && h.shape == finalRows {
 		h.keys, h.floors = nil, nil
 	} else if n != len(h.floors) {

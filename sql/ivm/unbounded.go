@@ -27,7 +27,7 @@ func warningsOf(n plan.Node, o Options, expiring plan.Node) []string {
 }
 
 // WithWarningsFor returns a copy of the Program whose field Unbounded has all warnings for a view with the given options. A retention removes the
-// warning that time buckets accumulate. The copy also has NotFinal, and warns if rows may be missing or inexact since the view lost its state.
+// warning that time buckets accumulate. The copy also has NotFinal.
 func (p *Program) WithWarningsFor(timing catalog.Timing) *Program {
 	if p == nil {
 		return p
@@ -36,9 +36,8 @@ func (p *Program) WithWarningsFor(timing catalog.Timing) *Program {
 	if timing.Retention != 0 {
 		described.Unbounded = p.unboundedRetained
 	}
-	described.Unbounded = slices.Concat(described.Unbounded, p.timed.history.warnings())
 	if p.NotFinal != "" {
-		described.Unbounded = append(described.Unbounded, p.NotFinal)
+		described.Unbounded = append(slices.Clip(described.Unbounded), p.NotFinal)
 	}
 	return &described
 }

@@ -266,10 +266,9 @@ func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	if err := s.checkMayReadAt(h.Value); err != nil {
 		return nil, errors.Join(err, h.Release())
 	}
-	if err := CheckViewsReadable(h.Value, r.relations); err != nil {
+	if err := checkViews(h.Value, r.relations, s.session.Modes().Stale); err != nil {
 		return nil, errors.Join(version.Disclose(err, s.session.ReadsAll), h.Release())
 	}
-	s.warnOfStopped(h.Value, r.relations)
 	return h, nil
 }
 

@@ -261,20 +261,27 @@ func withState(err error) string {
 }
 
 // CheckViewsReadable fails if one of the relations is a materialized view that is no longer maintained, or whose query has failed on some
-// input rows. Its rows are then stale or incomplete, and the client could not tell. A stopped view that is marked Readable is exempt, and
-// only causes a warning.
+// input rows. Its rows are then stale or incomplete, and the client could not tell.
 func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error {
+	return checkViews(v, relations, false)
+}
+
+// checkViews is CheckViewsReadable for a session. If that accepts stale rows, it may read the stopped views that are marked Readable.
+func checkViews(v *version.Version, relations []*catalog.Relation, acceptsStale bool) error {
 	for _, rel := range relations {
 		// Only a statement that acquired the snapshot before the replacement committed gets here, so a retry succeeds.
 		if errors.Is(v.View(rel.ID).Broken, version.ErrSuperseded) {
 			return errs.SQL(codes.SerializationFailure, "materialized view %q, or a view that it reads, was replaced before it reached position %v", rel.Name, v.At).
 				WithHint("Retry the transaction.")
 		}
-		if v.View(rel.ID).Readable { // The view has stopped but may be read. warnOfStopped warns the client.
+		if v.View(rel.ID).Readable && acceptsStale {
 			continue
 		}
 		if err := v.View(rel.ID).Broken; err != nil {
 			stopped := errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q has stopped following its query", rel.Name).WithDetail("%s", withState(err))
+			if errors.Is(err, version.ErrInexact) {
+				return stopped.WithHint(version.AdviceIfInexact)
+			}
 			if exec.OutOfMemory(err) {
 				return stopped.WithHint("Raise --memory, or correct the data or the query. Then run CREATE OR REPLACE MATERIALIZED VIEW.")
 			}
@@ -291,15 +298,6 @@ func CheckViewsReadable(v *version.Version, relations []*catalog.Relation) error
 		}
 	}
 	return nil
-}
-
-// warnOfStopped warns the client of each materialized view among relations that is no longer maintained but may still be read.
-func (s *Reader) warnOfStopped(v *version.Version, relations []*catalog.Relation) {
-	for _, rel := range relations {
-		if v.View(rel.ID).Readable {
-			s.session.Warn(codes.Warning, "materialized view %q has stopped following its query, and shows the rows that it had then", rel.Name)
-		}
-	}
 }
 
 // AwaitViews waits until a view reflects everything that this session has written or read.

@@ -70,14 +70,34 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 	return next, nil
 }
 
-// CorrectViews has the materialized views from before catalog.WatermarkSemantics computed again under today's rules, in their places. Their
-// rows may be wrong in ways that no plan shows. It leaves alone a view whose rows are history, and an append-only one, whose followers would
-// lose their places.
+// NeedsCorrection reports whether a materialized view of an earlier release may have other rows than today's rules give. The rows of a view
+// from before catalog.WatermarkSemantics may be wrong in ways that no plan shows.
+func NeedsCorrection(view *catalog.Relation, snap *catalog.Snapshot) bool {
+	if view.Kind != catalog.MaterializedView || view.PartOf != 0 || view.Semantics >= catalog.ExactSemantics {
+		return false
+	}
+	if view.Semantics < catalog.WatermarkSemantics {
+		return true
+	}
+	current := clone(view)
+	current.Semantics = catalog.ExactSemantics
+	was, oldErr := ViewQuery(view, snap)
+	is, err := ViewQuery(current, snap)
+	if oldErr != nil || err != nil { // A view that cannot be bound has an alarm of its own.
+		return false
+	}
+	differs := plan.Format(was, nil) != plan.Format(is, nil)
+	plan.WalkAll(is, func(e expr.Expr, _ int) { differs = differs || expr.CallsHash(e) })
+	return differs
+}
+
+// CorrectViews has the materialized views that need a correction computed again under today's rules, in their places. It leaves alone a view
+// whose rows are history, and an append-only one, whose followers would lose their places. An alarm names those.
 func (s *Changer) CorrectViews(ctx context.Context) error {
 	for _, view := range innermostFirst(s.db.o.Catalog.Current().Relations()) {
 		all := s.db.o.Catalog.Current()
 		view, _ = all.ByID(view.ID)
-		isOld := view.Kind == catalog.MaterializedView && view.PartOf == 0 && view.Semantics < catalog.WatermarkSemantics
+		isOld := view.Semantics < s.db.chooseMapping() && NeedsCorrection(view, all)
 		expires := func(source *catalog.Relation) bool { return source != view && source.Expires() }
 		if !isOld || view.DefinedByPast() || view.AppendOnly || slices.ContainsFunc(all.WithSources(view), expires) {
 			continue

@@ -139,7 +139,7 @@ func (d *definer) continues(old, rel *catalog.Relation, successor bool) error {
 		return err
 	}
 	if in != nil {
-		d.warnOfKeptRows(old, rel, is, fmt.Sprintf("from %q again", in.Name))
+		return d.checkKeptRows(old, rel, is, fmt.Sprintf("from %q again", in.Name))
 	}
 	return nil
 }

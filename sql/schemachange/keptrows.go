@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"reflect"
 	"slices"
 	"time"
 
+	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -122,7 +124,7 @@ func (d *definer) settledError(view *catalog.Relation, why string) *errs.Error {
 
 // keepsExpired refuses a change that would compute a view again without input rows that have expired.
 func (d *definer) keepsExpired(old *catalog.Relation) error {
-	if old.Kind != catalog.MaterializedView || d.continued[old.ID] || d.replaced == old.ID && d.discardsExpired {
+	if old.Kind != catalog.MaterializedView || d.continued[old.ID] || d.acceptsLoss(old) {
 		return nil
 	}
 	in := d.findExpired(old)
@@ -165,19 +167,21 @@ func (d *definer) keepsTotals(old, rel *catalog.Relation) error {
 	return nil
 }
 
-// keepsHeldWindows refuses to replace a final view whose windows a fault has held open until their events have expired. Only the running
-// circuit has those events.
-func (d *definer) keepsHeldWindows(old *catalog.Relation) (refusal error) {
-	if !old.Final || d.findExpired(old) == nil {
+// acceptsLoss reports whether the statement replaces a view WITH (discard_expired).
+func (d *definer) acceptsLoss(old *catalog.Relation) bool {
+	return d.replaced == old.ID && d.discardsExpired
+}
+
+const adviceToAccept = "Create a second view with the new query. To keep the stored rows and accept that loss, replace the materialized view WITH (discard_expired)."
+
+// keepsOpenWindows refuses to replace a final view whose open windows have events that have expired. Only the running circuit has those.
+func (d *definer) keepsOpenWindows(old *catalog.Relation) (refusal error) {
+	if !old.Final || d.acceptsLoss(old) || d.findExpired(old) == nil {
 		return nil
 	}
 	was := d.programs(d.s.db.o.Catalog.Current())(old)
-	// A view that is too far behind to tell must remain replaceable.
+	// A view that is too far behind to tell must remain replaceable. It fails afterwards if it has lost rows.
 	d.stored(old, func(v *version.Version, _ *columnar.Relation) bool {
-		failure, isFailing := errors.AsType[*version.Failure](v.Failure(old))
-		if !isFailing || failure.Origin.SkipsFaults() || was == nil || v.View(old.ID).Broken != nil {
-			return false
-		}
 		expiry := func(in *catalog.Relation, column int) (newest int64, some bool) {
 			columns, err := v.Columns(d.ctx, in.ID)
 			if err != nil {
@@ -187,7 +191,11 @@ func (d *definer) keepsHeldWindows(old *catalog.Relation) (refusal error) {
 			}
 			return newest, some
 		}
-		if was.HoldsExpired(v.View(old.ID).Watermarks, expiry) {
+		if was == nil || !was.HoldsExpired(v.View(old.ID).Watermarks, expiry) {
+			return false
+		}
+		refusal = errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q would lose the events of its open windows that have expired", old.Name).WithHint(adviceToAccept)
+		if failure, isFailing := errors.AsType[*version.Failure](v.Failure(old)); isFailing && !failure.Origin.SkipsFaults() {
 			refusal = errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q would lose the rows that a fault holds back, because their events have expired", old.Name).
 				WithHint("First commit ALTER MATERIALIZED VIEW %q SET (on_fault = 'skip'), which releases them.", failure.Origin.Name)
 		}
@@ -249,7 +257,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		rel.KeptForReaders = old.KeptForReaders
 		return true, nil
 	}
-	if err := d.keepsHeldWindows(old); err != nil {
+	if err := d.keepsOpenWindows(old); err != nil {
 		return false, err
 	}
 	same.Semantics = old.Semantics
@@ -324,7 +332,9 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 		return d.settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	}
 	d.noteContinued(old)
-	d.warnOfKeptRows(old, rel, is, "again")
+	if err := d.checkKeptRows(old, rel, is, "again"); err != nil {
+		return err
+	}
 	rel.KeepsRows, rel.Interleaved = true, rel.Interleaved || rel.AppendOnly && old.Interleaved
 	if sameID && old.AppendOnly { // its readers see no change
 		return nil
@@ -345,24 +355,91 @@ func (d *definer) noteContinued(old *catalog.Relation) {
 	d.continued = map[delta.RelationID]bool{old.ID: true}
 }
 
-// warnOfKeptRows warns that the kept rows have the values of the old query, and lists what else the replacement rel loses. again completes
-// the words "cannot be computed".
-func (d *definer) warnOfKeptRows(old, rel *catalog.Relation, is *ivm.Program, again string) {
+// checkKeptRows refuses a replacement rel that is known not to go on exactly from the stored rows of old, unless the statement accepts that.
+// It warns that those rows have the values of the old query. again completes the words "cannot be computed".
+func (d *definer) checkKeptRows(old, rel *catalog.Relation, is *ivm.Program, again string) error {
+	if loss := d.findKnownLoss(old, is); loss != "" {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q cannot go on exactly from the rows that cannot be computed %s", old.Name, again).
+			WithDetail("%s", loss).WithHint(adviceToAccept)
+	}
 	text := ""
 	if len(rel.Shown()) > len(old.Shown()) {
 		text = ", and NULL in the new columns"
 	}
-	if is.FreezesKeptGroups() {
-		text += "; later events do not change them, because a column such as avg, or HAVING, prevents merging"
-	}
-	if old.Final && d.s.snapshot().FindExpiringInput(old) != nil {
-		text += "; an open window loses its expired rows"
-	}
-	if old.Final && old.Semantics < catalog.WatermarkSemantics && rel.Semantics >= catalog.WatermarkSemantics {
-		text += "; events that were late count in its running totals and open sessions"
-	}
-	if old.Final && old.Temporal {
-		text += "; the events of an open window are looked up again"
-	}
+	rel.Unfilled = findUnfilled(old, rel)
 	d.s.warn(codes.Warning, "materialized view %q keeps the rows that cannot be computed %s: they have the values of the old query%s", old.Name, again, text)
+	return nil
+}
+
+// findKnownLoss describes what the program is would lose if it went on from the stored rows of old, or returns "". A loss that shows only
+// later makes the view fail then.
+func (d *definer) findKnownLoss(old *catalog.Relation, is *ivm.Program) string {
+	if d.acceptsLoss(old) {
+		return ""
+	}
+	if old.Final && is.HasLookups() && d.mayLookUpOthers(old, is) {
+		return "The events of its open windows would be looked up again, in rows that may have changed."
+	}
+	if !is.KeepsGroups() || !d.lacksInput(old) {
+		return ""
+	}
+	if !is.MergesExactly() && d.hasEmitted(old) {
+		return "Its stored groups would take no more rows exactly, because a column such as avg or a rounded sum, or HAVING, prevents merging."
+	}
+	hasFaults := false
+	d.stored(old, func(v *version.Version, _ *columnar.Relation) bool {
+		failure, isFailing := errors.AsType[*version.Failure](v.Failure(old))
+		hasFaults = isFailing && failure.Origin.ID == old.ID
+		return hasFaults
+	})
+	if hasFaults {
+		return "Its stored groups may lack the rows on which the old query has failed."
+	}
+	return ""
+}
+
+// mayLookUpOthers reports whether a relation that the program p looks up has been written since the arrival of a stored event of the view old.
+func (d *definer) mayLookUpOthers(old *catalog.Relation, p *ivm.Program) bool {
+	snap := d.s.snapshot()
+	var written log.Position
+	for _, in := range snap.WithSources(old) {
+		if !p.LooksUp(in.ID) {
+			continue
+		}
+		for _, source := range snap.WithSources(in) {
+			written = slices.MaxFunc([]log.Position{written, d.s.db.o.Log.LastWrite(source.Topic)}, log.Position.Compare)
+		}
+	}
+	return slices.ContainsFunc(p.Events(), func(in *catalog.Relation) bool {
+		return d.stored(in, func(_ *version.Version, columns *columnar.Relation) bool {
+			found := func(columnar.Origin, arrow.Record, int) error { return io.EOF }
+			return columns != nil && columns.VisitLive(d.ctx, log.Position{}, written, found) != nil
+		})
+	})
+}
+
+// lacksInput reports whether some rows from which a view was computed may be gone. A finer tier does not tell whether it has dropped any.
+func (d *definer) lacksInput(view *catalog.Relation) bool {
+	in := d.s.snapshot().FindExpiringInput(view)
+	return view.Temporal || in != nil && !in.OnlyAdds() || d.findExpired(view) != nil
+}
+
+// findUnfilled returns the catalog.Relation.Unfilled of rel, which keeps the rows of old.
+func findUnfilled(old, rel *catalog.Relation) (unfilled []int) {
+	var filled []int
+	for i := range old.Shown() {
+		if slices.Contains(old.Unfilled, i) {
+			continue
+		}
+		filled = append(filled, i)
+		if p := rel.Columns[i].Partial; p != nil {
+			filled = append(filled, p.Columns...)
+		}
+	}
+	for i := range rel.Columns {
+		if !slices.Contains(filled, i) {
+			unfilled = append(unfilled, i)
+		}
+	}
+	return unfilled
 }

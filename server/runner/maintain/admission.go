@@ -57,7 +57,7 @@ func (s *scheduler) chooseClass(k *task, rows int64) schedule.Class {
 		return schedule.Slow
 	}
 	// A view that has no state (Running) and has not stopped (Broken) must first be computed from all its input rows.
-	if needsFill := !k.Latest().Running && k.Latest().Broken == nil; needsFill {
+	if needsFill := !k.Latest().Running && !k.Latest().Waits && k.Latest().Broken == nil; needsFill {
 		return schedule.Slow
 	}
 	if rows >= min(slowRows, s.o.LargeTick) {

@@ -61,6 +61,10 @@ func (c *source) findExpirable(now time.Time) map[delta.RelationID]int64 {
 		if at, isBehind := c.o.scheduler.findTimeIfBehind(rel.ID); isBehind {
 			until = min(until, at.UnixMicro()-1)
 		}
+		// A view that is behind may yet stop, and must then find the events that it has not taken.
+		if at, isBehind := c.o.scheduler.findTimeOfReaders(rel.ID); isBehind {
+			until = min(until, at.UnixMicro()-1)
+		}
 		until, due := c.findExpirableInShards(rel, until, now)
 		if !due || c.o.scheduler.isNeededForFill(rel.ID, c.cuts.members.Saved) {
 			continue
@@ -82,6 +86,22 @@ func (s *scheduler) findTimeIfBehind(id delta.RelationID) (_ time.Time, isBehind
 		return time.Time{}, false
 	}
 	return k.from.Moment.Now, true
+}
+
+// findTimeOfReaders is findTimeIfBehind for the view that is furthest behind among those that take the events of a relation.
+func (s *scheduler) findTimeOfReaders(id delta.RelationID) (oldest time.Time, isBehind bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for reader := range s.mu.plan.Readers(id) {
+		k := reader.Value
+		if !reader.Awake() || k.isBackfill() || k.isRecomputed || k.from == nil {
+			continue
+		}
+		if at := k.from.Moment.Now; !isBehind || at.Before(oldest) {
+			oldest, isBehind = at, true
+		}
+	}
+	return oldest, isBehind
 }
 
 // orderedExpirations returns the expirations that the leader has ordered for a tick. Each is limited by the current retention, which may have
@@ -122,7 +142,7 @@ func (s *scheduler) isNeededForFill(id delta.RelationID, savedEverywhere log.Pos
 		k := reader.Value
 		// A view awaits its computation from all input rows (its fill) if it has not stopped (Program) but has no state (Running). A view without
 		// an incremental form (isRecomputed) does not count. k.Fill is set for a backfill, which computes a view before its definition commits.
-		awaitsFill := !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed
+		awaitsFill := !k.Latest().Running && k.Latest().Program != nil && !k.isRecomputed && !k.Latest().Waits
 		if k.isBackfill() || awaitsFill || k.unsavedDefinition != 0 {
 			return true
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/runner/tick"
+	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -15,7 +16,7 @@ import (
 // Old log records and undo records (previous values of rows) can be removed only when nobody needs them. views.Holders is the registry of
 // those needs, each of which is called a hold. This file has three jobs:
 //
-//   - It registers the holds of the next replay, of the --history window for time-travel queries, of views that are behind, and of
+//   - It registers the holds of the next replay, of the --history window for time-travel queries, of views that are behind or stopped, and of
 //     transactions that keep rows from expiring (registerHolds).
 //   - It passes the oldest holds on to the stores: as pins of the log (retainFrom), and as the undo floor, which is the Position below which
 //     a store discards its undo records (raiseUndoFloor).
@@ -90,6 +91,7 @@ func (c *source) registerHolds() {
 	holders.Register(viewsHolder, views.UndoRecords, p.listReplay)
 	holders.Register(windowHolder, views.UndoRecords, p.listWindow)
 	holders.Register(viewsHolder, views.WaitingChanges, c.o.scheduler.listBehind)
+	holders.Register(viewsHolder, views.ExpiringRows, c.o.scheduler.listPaused)
 	holders.Register(definitionsHolder, views.ExpiringRows, c.time.holds.list)
 }
 
@@ -102,6 +104,23 @@ func (s *scheduler) listBehind(id delta.RelationID) (holds []views.HistoryHold) 
 		isSelected := id == 0 || id == k.id
 		if !k.isBackfill() && isSelected && k.from.At.Less(s.mu.newest.At) {
 			holds = append(holds, views.HistoryHold{Relation: k.id, After: k.from.At})
+		}
+	}
+	return holds
+}
+
+// listPaused returns a hold on each expiring input of each view that has stopped or waits: see view.Hold. If id is not 0, it considers only
+// that input. The column store calls it, so it must not take the scheduler's mutex.
+func (s *scheduler) listPaused(id delta.RelationID) (holds []views.HistoryHold) {
+	for _, k := range *s.tasks.Load() {
+		last := k.Latest()
+		if last.Hold.Until.IsZero() || !s.o.Clock.Now().Before(last.Hold.Until) {
+			continue
+		}
+		for _, in := range view.AppendDefinitionsRead(nil, last.Rel, s.o.Catalog.Current()) {
+			if in.OnlyAdds() && in.Retention > 0 && (id == 0 || id == in.ID) {
+				holds = append(holds, views.HistoryHold{Relation: in.ID, After: last.Hold.After})
+			}
 		}
 	}
 	return holds

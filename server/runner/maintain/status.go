@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
@@ -93,7 +92,6 @@ func (r *Views) Status() (list []version.Status) {
 			list = append(list, one)
 		}
 	}
-	s.passOnGaps(list)
 	return withoutParts(list)
 }
 
@@ -106,38 +104,6 @@ func (r *Views) newest(rel *catalog.Relation) *catalog.Relation {
 	now, _ := r.o.Catalog.Current().ByID(rel.ID)
 	return cmp.Or(now, rel)
 }
-
-// passOnGaps adds a warning about inexact rows (gapPrefix) to each view in list that groups a view with such a warning into time buckets,
-// directly or not. Those buckets stay inexact even after the inexact input rows have expired.
-func (s *scheduler) passOnGaps(list []version.Status) {
-	var inexact []delta.RelationID
-	for _, one := range list {
-		// Unbounded has all warnings about the view, including those about gaps.
-		if slices.ContainsFunc(one.Unbounded, isGap) {
-			inexact = append(inexact, one.Relation.ID)
-		}
-	}
-	// inexact is a work list, which grows as the warning spreads. Program.Keeps is true if the reading view keeps its results for those time
-	// buckets of the given input that have expired.
-	for next := 0; next < len(inexact); next++ {
-		for i := range list {
-			reader := &list[i]
-			k := s.find(reader.Relation.ID)
-			if k == nil || slices.Contains(inexact, reader.Relation.ID) {
-				continue
-			}
-			if p := k.Latest().Program; p != nil && p.Keeps(inexact[next]) {
-				reader.Unbounded = append(slices.Clip(reader.Unbounded), gapPrefix+"the view is computed from a view that has a gap")
-				inexact = append(inexact, reader.Relation.ID)
-			}
-		}
-	}
-}
-
-// gapPrefix begins each warning that a view's rows may be inexact.
-const gapPrefix = "gap: "
-
-func isGap(warning string) bool { return strings.HasPrefix(warning, gapPrefix) }
 
 // Explain describes how a view is maintained. ok is false when the view is unknown.
 func (r *Views) Explain(id delta.RelationID) (text string, ok bool) {
@@ -167,6 +133,7 @@ func withoutParts(list []version.Status) []version.Status {
 		if part.Lag > v.Lag {
 			v.Lag, v.WaitsFor = part.Lag, part.WaitsFor
 		}
+		v.HoldsUntil = cmp.Or(v.HoldsUntil, part.HoldsUntil)
 		v.Unbounded = slices.Concat(v.Unbounded, part.Unbounded)
 		// Closing is set if the part closes windows by a watermark. The user's view then reports that watermark and the part's late rows.
 		if part.Closing {

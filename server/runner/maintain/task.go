@@ -163,7 +163,7 @@ func (t *step) run(ctx context.Context) error {
 	// A restart would repeat this step, so its duration counts toward the next checkpoint. A new definition asks for a checkpoint at once,
 	// unless a replay would get the same rows by computing the view at any later tick (IsSaved).
 	k.s.o.unsavedSteps.Add(int64(estimateReplay(time.Since(began), k.Memory.Evicted.Load())))
-	k.s.o.requestCheckpointIf(t.Definition != nil && !t.IsSaved)
+	k.s.o.requestCheckpointIf(t.Definition != nil && !t.IsSaved || t.HasResumed)
 	return nil
 }
 

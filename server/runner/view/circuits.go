@@ -181,7 +181,7 @@ func (k *Task) compute(ctx context.Context, t *Step, b *viewstore.Batch) (err er
 	// The step that creates or replaces the view (isDefinedIn) computes the state even in a replay, where the inputs must be read as of the past.
 	switch {
 	case v.phase != empty:
-	case b != nil && (t.isReadable() || k.isDefinedIn(t)):
+	case b != nil && (t.isReadable() || k.isDefinedIn(t) || k.hasWaited() && v.sharedFillAt == t.To):
 		err = k.fillCircuit(ctx, t, b)
 	case k.isDefinedIn(t):
 		err = k.refill(ctx, t)
@@ -214,7 +214,14 @@ func (k *Task) makeRoom() {
 func (k *Task) fillCircuit(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	v := k.v
 	k.makeRoom()
-	if err := t.prepareFill(ctx, v, t.Version.Value); err != nil {
+	if k.pause != nil && k.pause.IsNew {
+		v.fillReason = created
+	}
+	var at *version.Version
+	if t.Version != nil {
+		at = t.Version.Value
+	}
+	if err := t.prepareFill(ctx, v, at); err != nil {
 		return k.fail(ctx, err)
 	}
 	if v.rel.AppendOnly {

@@ -22,9 +22,20 @@ import (
 // (the view's incremental operators) and yields the result, and compare also subtracts the stored rows from that result. query runs in each
 // step of a view that has no incremental form. All three read the inputs through a viewstore.Reading, which shows them as of one Position.
 
-// read calls fn with all relations as of the end of the step t, whose snapshot t.Version must not be nil. That snapshot lacks the task's
-// own view, whose rows are read through the parameter own instead.
+// read calls fn with all relations as of the end of the step t. The step's snapshot lacks the task's own view, whose rows are read through
+// the parameter own instead. Only a view that ends its wait (waiting.go) reads in a step without a snapshot, and has not yet written in it.
 func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error {
+	if t.Version == nil {
+		err := viewstore.ReadPast(&k.o.Options, k.catalog, t.To, t.Frame.Moment.Now, func(r *viewstore.Reading) error {
+			fn(r)
+			return nil
+		})
+		if errors.Is(err, viewstore.ErrPastLost) {
+			k.v.stepErr, k.pause.Waits = err, false
+			return nil
+		}
+		return err
+	}
 	columns, err := k.o.Columnar.DerivedSnapshot()
 	if err != nil {
 		return err
@@ -57,6 +68,9 @@ func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(
 	for _, id := range v.program.Unread() {
 		v.stats.total.Add(v.o.estimateRows(from, id))
 	}
+	if v.task != nil && v.role == serving {
+		v.task.checkHeld(from)
+	}
 	// The computation reports every row on which the query fails (every fault) again, so its faults replace the buffered and the stored ones.
 	v.faults.close()
 	v.reading = from
@@ -68,7 +82,7 @@ func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(
 			return yield(b)
 		})
 	}
-	v.program.At(ivm.Moment{Now: from.Now, Ahead: v.role == backfilling, AwaitsCorrection: v.awaitsCorrection()}, v.rel.Timing)
+	v.setMoment(ivm.Moment{Now: from.Now, Ahead: v.role == backfilling, AwaitsCorrection: v.awaitsCorrection()})
 	err := v.runGuarded(ctx, func(ctx context.Context) error {
 		return v.program.Fill(ctx, from.At, read, func(b processors.Batch) error {
 			return viewstore.SplitIntoPieces(ctx, &v.o.Options, delta.Delta{Relation: v.rel.ID, To: from.At, Rows: b.Rows, Weights: b.Weights}, yield)

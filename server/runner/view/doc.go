@@ -10,7 +10,8 @@
 //
 // Some views cannot be computed again from their inputs alone. A view that only adds rows stores how much input it has processed, and
 // resumes from there (progress.go). Any other view whose input rows have expired keeps the stored rows that it cannot compute again
-// (history.go), and adds to them the events that arrived while it had no state (missed.go).
+// (history.go), and adds to them the events that arrived while it had no state (missed.go). A view that never revises its rows
+// waits while a view that it joins is failing (waiting.go). Reads fail if a view could not go on exactly (loss.go).
 //
 // # Words
 //

@@ -2,7 +2,6 @@ package view
 
 import (
 	"context"
-	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
@@ -82,19 +81,16 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	// rows of an earlier query.
 	mayContinueWindows := v.rel.Final && !v.rel.Staged() && v.program.Continuable()
 	hasClosedWindows := mayContinueWindows && (v.rel.KeepsRows || keepsClosedWindows && hasRows)
-	// If no stored row must be kept, the whole result is computed and compared with the stored rows. lacksExpired then adds a warning to the
-	// view's status if that computation replaces rows which may have included expired input.
-	if !hasClosedWindows && !k.hasResultsOfExpiredInput(from) {
-		replacesStoredRows := v.fillReason == stateLost && hasRows
-		v.lacksExpired = replacesStoredRows && !v.rel.DefinedByPast() && v.dependsOnPast(k.catalog) && v.program.LacksInput(from.Expiry)
+	// A view that has lost its state must not lose the results of expired events with it, although it keeps none for a replacement.
+	hasTotals := v.fillReason == stateLost && v.dependsOnPast(k.catalog) && v.program.LacksInput(from.Expiry)
+	keepsRows := hasClosedWindows || k.hasResultsOfExpiredInput(from) || hasTotals && v.program.HasLookups()
+	isExact := v.program.Resumable() || v.program.GroupsSingleEvents() && v.program.MergesExactly()
+	canContinue := v.program.Continuable() && (keepsRows || isExact)
+	switch {
+	case !keepsRows && !hasTotals, !canContinue && (!hasRows || v.acceptsLoss):
 		return v.compare(ctx, from)
-	}
-	// Some stored rows must be kept. If the query's form does not allow a circuit to continue from them, the view stops, unless it has no rows.
-	if !v.program.Continuable() {
-		if hasRows {
-			return ErrStateLost
-		}
-		return v.compare(ctx, from)
+	case !canContinue:
+		return ErrStateLost
 	}
 	progress, err := k.findProgress(ctx, t, from)
 	if err != nil {
@@ -107,10 +103,7 @@ func (k *Task) recompute(ctx context.Context, t *Step, from *viewstore.Reading) 
 	if progress != nil && progress.Beyond == 0 {
 		return k.resume(ctx, t, from, progress, v.pending.AddResult)
 	}
-	if err := v.beginContinuing(t, from); err != nil {
-		return err
-	}
-	if err := k.countMissedEvents(ctx, t, from); err != nil {
+	if err := k.beginContinuing(ctx, t, from); err != nil {
 		return err
 	}
 	err = viewstore.ScanStored(ctx, v.rel, from.Heap(v.rel), func(key, encoded []byte, weight int64) error {
@@ -140,36 +133,27 @@ func (k *Task) hasResultsOfExpiredInput(from *viewstore.Reading) bool {
 
 // beginContinuing prepares the view's empty circuit to take over stored rows that cannot be computed again. The caller then passes each
 // stored row to Program.Keep, and calls computeRest.
-func (v *view) beginContinuing(t *Step, from *viewstore.Reading) error {
-	// gap is the time up to which the stored rows may lack input, or zero if they lack none.
-	var gap time.Time
-	v.mayLackInput = v.mayLackInput || v.mayMissInput(t)
-	if v.mayLackInput {
-		gap = from.Now
-	}
+func (k *Task) beginContinuing(ctx context.Context, t *Step, from *viewstore.Reading) error {
+	v := k.v
 	v.keptStoredRows = true
-	return v.program.Continue(from.Expiry, gap)
+	if v.fillReason == stateLost { // The query is the same, so the rows that it now skips are not missing.
+		v.hadFaults = !v.rel.SkipsFaults() && k.o.hasFaults(v.rel.ID)
+	}
+	if err := v.program.Continue(from.Expiry); err != nil {
+		return err
+	}
+	return k.takeMissed(ctx, t, from)
 }
 
 // computeRest builds the circuit's state from the remaining input, after beginContinuing and Program.Keep have given it the stored rows
 // that must be kept. It passes the other rows of the result to yield.
 func (v *view) computeRest(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
 	v.program.FinishKeeping(from.Expiry, v.hadFaults)
-	// Recording a row on which the query fails would make the stored rows unreadable, although they can be read at present. After a loss of
+	// Recording a row on which the query fails would leave its group without a stored row, which no correction could restore. After a loss of
 	// state, such a row therefore fails the computation instead, and the view stays stopped until its owner intervenes.
 	v.failsOnFault = v.fillReason == stateLost && !v.rel.SkipsFaults()
 	defer func() { v.failsOnFault = false }()
 	return v.compute(ctx, from, yield)
-}
-
-// mayMissInput reports whether the view's stored rows may lack the effect of input that has arrived by the end of the step t. That is so
-// after the view was stopped. It can also be so after a replacement: the old query does not receive the rows that the replacing
-// transaction writes, and a replay may compute the new query in a later step than that of its definition.
-func (v *view) mayMissInput(t *Step) bool {
-	if v.fillReason == stateLost || v.fillReason == replacedStopped {
-		return true
-	}
-	return v.definedAt != log.Position{} && (v.definedAt != t.To || t.hasRows(v))
 }
 
 // preservesHistory reports whether a view keeps results of input rows that have since expired or changed, so that it

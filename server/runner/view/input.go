@@ -127,7 +127,7 @@ func (t *Step) feed(ctx context.Context, v *view, afterPart func(last bool) erro
 		return errNotRunning
 	}
 	err := t.feedExpiry(v, len(inputs) > 0, run)
-	// The rows that have been emitted so far only retract expired time buckets. saveGapStart tells them from the results of the step's input.
+	// The rows that have been emitted so far only retract expired time buckets. savePause tells them from the results of the step's input.
 	t.expiredRows = t.emittedRows
 	if err != nil {
 		return unlessStopped(err)

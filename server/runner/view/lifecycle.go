@@ -19,6 +19,10 @@ const (
 	empty lifePhase = iota
 	// awaitingParts is like empty, for a view that merges the partial results of the shards and has yet to receive them.
 	awaitingParts
+	// waiting is like empty, for a view that joins events with a view which is failing or stopped (waiting.go). resuming follows it in a cluster,
+	// until the next shared cut.
+	waiting
+	resuming
 	// running says that the circuit has its state, and takes each step.
 	running
 	// stopped says that the view is not maintained. Its stored rows do not change.
@@ -58,7 +62,7 @@ func (v *view) awaitParts(at *version.Version) {
 	}
 }
 
-func (v *view) isEmpty() bool { return v.phase == empty || v.phase == awaitingParts }
+func (v *view) isEmpty() bool { return v.phase < running }
 
 func (v *view) isRunning() bool { return v.phase == running }
 
@@ -72,6 +76,7 @@ func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view
 			return err
 		}
 		v.inputs = v.program.Circuit.Inputs()
+		v.program.LeaveUnfilled(rel.Unfilled)
 		// The view may have been created before the database became a cluster, so it may have a query that members cannot replicate.
 		if err = v.useDisk(); err == nil && o.Replicated {
 			return v.program.Replicable()
@@ -87,7 +92,7 @@ func (v *view) open(o *Env, rel *catalog.Relation, snap *catalog.Snapshot) *view
 // reset frees the view's state and makes v a view of the definition rel that has no circuit yet.
 func (v *view) reset(o *Env, rel *catalog.Relation) {
 	v.release()
-	// keepsHistory and hasOrderedReader depend on the catalog and not on the circuit, so they are carried over.
+	// keepsHistory, keepsExpiredGroups and hasOrderedReader depend on the catalog and not on the circuit, so they are carried over.
 	*v = view{task: v.task, o: o, rel: rel, schema: rel.RowSchema(), stats: &stepStats{}, keepsHistory: v.keepsHistory, hasOrderedReader: v.hasOrderedReader,
-		account: limit.Account{Pool: o.Memory, Spared: v.keepsHistory}}
+		keepsExpiredGroups: v.keepsExpiredGroups, account: limit.Account{Pool: o.Memory, Spared: v.keepsHistory}}
 }

@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -19,8 +20,9 @@ import (
 // views that read this view, which are called its readers. The version.State (describeState) is for queries. addToVersion adds that State
 // and the stored rows to the step's version, which is the snapshot of the database that queries read at the step's end Position.
 //
-// A view is stopped if its own maintenance has ended with an error (view.stopCause). It is broken (Outcome.Broken) if it is stopped, if it
-// reads a broken view, or if a replica has yet to compute it. Queries may read the stored rows of some broken views (Outcome.readable).
+// A view is stopped if its own maintenance has ended with an error (view.stopCause). It is broken (Outcome.Broken) if it is stopped or
+// inexact, if it reads a broken view, or if a replica has yet to compute it. A session that accepts stale rows may read some broken
+// views (Outcome.readable).
 
 // Outcome describes a view to the tasks of the views that read it. It applies from the tick in the field Tick until the view's next
 // Outcome, so a reading view that is behind sees this view as it was at the reading view's own tick.
@@ -33,6 +35,9 @@ type Outcome struct {
 	Program, compiled *ivm.Program
 	// Running says that the circuit has its state.
 	Running bool
+	// Waits says that it has none because it waits for a view that it joins.
+	Waits bool
+	Hold  Hold
 	// gap says why the stored rows are out of date, and is 0 if they are up to date.
 	gap heap.Cause
 	// hasUnrecordedChanges is set if a replay cannot obtain this view's changes, because the circuit is not running and the stored rows do
@@ -105,13 +110,25 @@ func (k *Task) IsTimed() bool {
 		return false
 	case v.stopCause != nil:
 		return k.hasUnreportedStop || v.isRetryScheduled
+	case v.phase == waiting: // The step in which the joined view recovers wakes it.
+		return false
+	case k.loss.isUnsaved, v.rel.PartOf != 0 && k.isInexact(): // The definition that accepts the loss of a part is not its own.
+		return true
 	}
 	return k.v.isEmpty() || k.v.rel.Staged() || k.v.program.Timed()
 }
 
+// findBreak returns the reason of the view's own why it does not follow its query, or nil.
+func (k *Task) findBreak() error { return cmp.Or(k.v.stopCause, k.findLoss()) }
+
 func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	v := k.v
-	o := &Outcome{Tick: t.Ticks.To, Rel: v.rel, compiled: v.program, Running: v.isRunning(), gap: k.findGap(t), Broken: v.stopCause, fill: t.fill}
+	o := &Outcome{Tick: t.Ticks.To, Rel: v.rel, compiled: v.program, Running: v.isRunning(), gap: k.findGap(t), Broken: k.findBreak(), fill: t.fill}
+	o.Waits, o.Hold = v.phase == waiting, k.findHold()
+	// To its readers, a view that waits is like the view that it waits for. Its rows are those of a failing view, and not out of date.
+	if k.hasWaited() && v.stopCause == nil {
+		o.gap = k.findInputGap(t)
+	}
 	if v.stopCause == nil {
 		o.Program = v.program
 	}
@@ -131,10 +148,13 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 			}
 		}
 	}
-	// Queries may still read a view that is not maintained if its rows may exist nowhere else, or if it is merely out of date because of an
+	if v.phase == resuming {
+		o.Broken = cmp.Or(o.Broken, error(errResuming))
+	}
+	// A session that accepts stale rows may read a view that is not maintained if its rows may exist nowhere else, or if it is merely out of date because of an
 	// input whose rows are readable too.
 	if o.Broken != nil && o.Broken != errNotComputed && v.stopCause != ErrWithoutViews {
-		mayBeOnlyCopy := k.preservesHistory(v) || v.rel.KeepsRows
+		mayBeOnlyCopy := k.preservesHistory(v) || v.dependsOnPast(k.catalog)
 		isOnlyStale := v.stopCause == nil && !hidden
 		o.readable = mayBeOnlyCopy || isOnlyStale
 	}
@@ -148,6 +168,7 @@ func (v *view) exportsEventTime() bool { return v.rel.SharedTime || v.rel.Final 
 // nothing has changed.
 func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
 	v, state := k.v, version.State{Changed: k.changedAt, Broken: o.Broken, Readable: o.readable}
+	state.IsRunning = v.stopCause == nil && errors.Is(o.Broken, version.ErrInexact) && !errors.Is(o.Broken, ErrStateLost)
 	state.HasPast = o.Broken != nil && v.dependsOnPast(k.catalog)
 	timed := false
 	if v.isRunning() {
@@ -165,7 +186,7 @@ func (k *Task) describeState(o *Outcome, now time.Time) *version.State {
 
 // isSameState compares the fields that describeState sets, except for Closing.
 func isSameState(a, b *version.State) bool {
-	return a.Changed == b.Changed && a.Broken == b.Broken && a.Readable == b.Readable && a.HasPast == b.HasPast &&
+	return a.Changed == b.Changed && a.Broken == b.Broken && a.Readable == b.Readable && a.HasPast == b.HasPast && a.IsRunning == b.IsRunning &&
 		slices.Equal(a.Watermarks, b.Watermarks) && maps.Equal(a.Exported, b.Exported)
 }
 

@@ -74,13 +74,13 @@ func (k *Task) NeedsTick(now time.Time, isPauseOver bool, others ivm.Running) bo
 	switch {
 	case v == nil:
 		return false
-	case k.hasUnreportedStop || k.isRetryDue(now):
+	case k.hasUnreportedStop || k.isRetryDue(now) || k.loss.isUnsaved && !k.o.WithoutViews:
 		return true
 	}
 	// The scheduler holds its mutex during this call, so the circuit must not wait for the disk.
 	v.mustNotWait = true
 	defer func() { v.mustNotWait = false }()
-	if v.stopCause != nil {
+	if v.stopCause != nil || v.phase == waiting {
 		return false
 	}
 	if needsFill := v.isEmpty() && !v.rel.Staged(); needsFill {

@@ -46,7 +46,8 @@ func (k *Task) saveProgress(t *Step, b *viewstore.Batch) error {
 		if err := viewstore.ResetProgress(b, id); err != nil {
 			return err
 		}
-		if err := viewstore.DeleteGapStart(b, id); err != nil {
+		k.pause, t.HasResumed = nil, v.keptStoredRows
+		if err := viewstore.WritePause(b, id, nil); err != nil {
 			return err
 		}
 	}
@@ -70,7 +71,7 @@ func (k *Task) saveStop(t *Step, b *viewstore.Batch) error {
 	if b == nil {
 		return nil
 	}
-	if err := k.saveGapStart(t, b); err != nil {
+	if err := k.savePause(t, b); err != nil {
 		return err
 	}
 	p, err := viewstore.ReadTimes(b, k.v.rel.ID, currentProgress)
@@ -138,6 +139,9 @@ func (k *Task) findProgress(ctx context.Context, t *Step, from *viewstore.Readin
 		return nil, nil
 	}
 	source, at := from.RowsOf(v.rel.ID), currentProgress
+	if t.Version == nil { // A Reading of the past has no progress.
+		source = k.o.Views
+	}
 	// If the step is replayed and its writes are already stored, the current watermarks are too new. The view resumes from the copy that the
 	// original step kept.
 	if !k.o.Views.PositionOf(v.rel.ID).Less(t.To) {
@@ -209,9 +213,14 @@ func (k *Task) prefersResuming(t *Step, r *resumption) bool {
 // that the view had not emitted at that point.
 func (k *Task) resume(ctx context.Context, t *Step, from *viewstore.Reading, r *resumption, yield func(delta.Delta) error) error {
 	v := k.v
-	v.program.Resume(ivm.Resumption{Progress: r.Progress.Progress, Missed: r.missed, Lost: r.lost, Interrupted: r.Interrupted, Failing: r.Failing,
-		Empty: r.empty, IsAwaited: v.hasOrderedReader && len(v.rel.EventTimes) > 0, Replicated: k.o.Replicated, Expiry: from.Expiry})
+	v.program.Resume(ivm.Resumption{Progress: r.Progress.Progress, Missed: r.missed, Interrupted: r.Interrupted, Failing: r.Failing,
+		Empty: r.empty, IsAwaited: v.hasOrderedReader && len(v.rel.EventTimes) > 0, Replicated: k.o.Replicated, Expiry: from.Expiry,
+		FindsOtherRows: k.findsOtherRows(ctx, from)})
 	v.keptStoredRows, t.resumedFrom = true, r.Progress
+	k.checkLookupTime(ctx, t, from, r.At, r.missed)
+	if r.lost {
+		v.lossInFill = lostExpired
+	}
 	err := v.compute(ctx, from, yield)
 	// A stateless view does not read the earlier events again, so it must keep the stored records of the events that it has skipped.
 	if v.program.Stateless && v.rel.SkipsFaults() && !r.Failing {

@@ -56,7 +56,7 @@ func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	err := viewstore.ReadPast(&k.o.Options, k.catalog, saved.at, saved.now, func(from *viewstore.Reading) error {
 		// Repeats says that the same query has stored the progress at this Position, so the computation only rebuilds the state. Its rows are
 		// already stored, and are discarded below. A replicated node must fail unless the state is exactly the former one.
-		r := ivm.Resumption{Progress: p.Progress, Repeats: true, Expiry: from.Expiry}
+		r := ivm.Resumption{Progress: p.Progress, Repeats: true, Expiry: from.Expiry, FindsOtherRows: k.findsOtherRows(ctx, from)}
 		if k.o.Replicated {
 			r.IfInexact = errDiverges
 		}
@@ -70,6 +70,7 @@ func (k *Task) rebuild(ctx context.Context, t *Step) error {
 	// here.
 	v.faults.close()
 	v.program.TakeProgress()
+	k.lose(v.program.TakeLoss())
 	k.o.UnsavedRecords.Add(v.stats.read.Load())
 	return nil
 }

@@ -26,6 +26,7 @@ func (k *Task) redefine(ctx context.Context, t *Step, b *viewstore.Batch) error 
 	// A change that leaves the rows as they are, such as a new name or index, keeps the circuit and needs no backfill.
 	if before := old.rel; d.After != nil && old.stopCause == nil && old.hasSameRowsAs(d.After) {
 		old.rel = d.After
+		old.acceptsLoss = old.isEmpty() && (old.acceptsLoss || d.After.Discards > before.Discards)
 		k.noteCompiled()
 		if err := d.Fill.Discard(); err != nil {
 			return err
@@ -53,6 +54,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	rel := t.Definition.After
 	// before is the previous definition of the same stored rows, and stays nil if the id is new.
 	var before *catalog.Relation
+	pause, lost := k.pause, k.loss.record
 	if old != nil && old.rel.ID == rel.ID {
 		before = old.rel
 	} else if err := k.openStoredRows(rel); err != nil {
@@ -76,11 +78,6 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if err := k.rows.Define(ctx, b, before, rel); err != nil {
 		return err
 	}
-	if before != nil && b != nil {
-		if err := viewstore.DeleteIncompleteInput(b, rel.ID); err != nil {
-			return err
-		}
-	}
 	// Without a backfill, the circuit is empty and is computed later. These fields tell that computation which stored rows it must keep. It keeps
 	// the closed windows of an old view with emit = 'on_window_close' (Final), unless the definition predates that rule (StreamSemantics). Any
 	// view inherits the rows that cannot be computed again. Other rows of a replaced query are discarded, unless the new view is Final or has a
@@ -88,6 +85,7 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if !adopted {
 		v.fillReason, v.definedAt = k.findFillReason(rel, old, t), t.To
 		v.keepsClosedWindows = old != nil && old.rel.Final && rel.Semantics >= catalog.StreamSemantics
+		v.acceptsLoss = old != nil && rel.Discards > old.rel.Discards
 		v.hadFaults = old != nil && !old.rel.SkipsFaults() && k.o.hasFaults(old.rel.ID)
 		inherits := old != nil && k.inheritsRows(t.Definition, old)
 		v.discardsRows = old != nil && !inherits && v.fillReason != stateLost && !rel.Temporal && !rel.Final
@@ -96,6 +94,13 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 				return err
 			}
 		}
+	}
+	// A loss and a pause belong to the stored rows, and pass to the new view with them.
+	if b != nil && old != nil {
+		if adopted || v.discardsRows {
+			lost = nil
+		}
+		k.pause, k.loss = pause, loss{lost, true}
 	}
 	// If the definition is new or may give other rows, all members of a cluster compute the view at this Position.
 	if old == nil || !old.hasSameRowsAs(rel) {
@@ -107,17 +112,21 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if adopted || old == nil || b == nil {
 		return nil
 	}
-	if err := k.handOverGapStart(old, b); err != nil {
-		return err
-	}
 	return k.handOverProgress(t, old, b)
 }
 
 // openStoredRows opens the stored rows of a view whose id is new to the task. If the store marks those rows as out of date since some
-// Position, it loads that mark into k.gapInterval.
+// Position, it loads that mark into k.gapInterval. It also loads their pause and their loss.
 func (k *Task) openStoredRows(rel *catalog.Relation) (err error) {
 	k.rows = k.o.Store.Rows(rel)
-	k.gapInterval, err = k.o.Views.OpenUnknown(rel.ID)
+	if k.gapInterval, err = k.o.Views.OpenUnknown(rel.ID); err != nil {
+		return err
+	}
+	if k.pause, err = viewstore.ReadPause(k.o.Views, rel.ID); err != nil {
+		return err
+	}
+	k.loss = loss{}
+	k.loss.record, err = viewstore.ReadLoss(k.o.Views, rel.ID)
 	return err
 }
 
@@ -180,7 +189,7 @@ func (k *Task) classify(snap *catalog.Snapshot, ordered map[delta.RelationID]boo
 		return
 	}
 	v.classifiedCatalog, v.hasOrderedReader = snap, ordered[v.rel.ID]
-	v.keepsHistory = k.preservesHistory(v)
+	v.keepsHistory, v.keepsExpiredGroups = k.preservesHistory(v), k.mustKeepExpiredGroups(snap)
 	v.account.Spared = k.mustStopLast(v)
 	k.restrictInherited()
 }

@@ -59,6 +59,7 @@ func (k *Task) Restore(saved *checkpoint.Checkpoint) error {
 		v.start()
 		// An unchanged view reuses the file of an earlier checkpoint, so the loaded state may have an older Position.
 		v.program.MoveTo(saved.Position())
+		k.lose(v.program.TakeLoss())
 	case k.stopIfPanicked(err):
 	case errs.Is(err, errs.Conflict):
 		k.open(v.rel)

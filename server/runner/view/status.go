@@ -1,7 +1,6 @@
 package view
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -105,7 +104,7 @@ func (k *Task) Describe() {
 	d := &statusSnapshot{stats: v.stats, program: v.program.WithWarningsFor(v.rel.Timing)}
 	d.Relation, d.Backfilling = v.rel, true
 	if k.Fill == nil {
-		d.Backfilling, d.Broken = v.isEmpty(), v.stopCause
+		d.Backfilling, d.Broken, d.HoldsUntil = v.isBackfilling(), k.findBreak(), k.findHold().Until
 		d.samples, d.now = v.stats.samples, v.takeSample(k.o.Clock.Now())
 	}
 	// The sample has nodes only if the view is running and is not a backfill.
@@ -115,12 +114,6 @@ func (k *Task) Describe() {
 	}
 	if p := d.program; p != nil {
 		d.Class, d.Reason, d.Unbounded = p.Class.String(), p.Reason, p.Unbounded
-	}
-	if v.lacksExpired {
-		d.Unbounded = append(slices.Clip(d.Unbounded), "gap: the view had lost its state, and was computed again without the events that have expired")
-	}
-	if k.Fill == nil {
-		d.Unbounded = k.appendIncompleteInputWarning(d.Unbounded)
 	}
 	if d.now.nodes != nil && v.store != nil {
 		d.Disk = v.store.Bytes()
@@ -137,9 +130,11 @@ func (k *Task) hasNewState() bool {
 	if last == nil || v == nil {
 		return false
 	}
-	wasStopped, isStopped := last.Broken != nil, v.stopCause != nil
-	return last.Backfilling != v.isEmpty() || wasStopped != isStopped
+	wasBroken, isBroken := last.Broken != nil, k.findBreak() != nil
+	return last.Backfilling != v.isBackfilling() || wasBroken != isBroken || !last.HoldsUntil.Equal(k.findHold().Until)
 }
+
+func (v *view) isBackfilling() bool { return v.isEmpty() && v.phase != waiting }
 
 // measure sets the output rate and the resource usage in d from the samples of the last rateWindow. It returns the rate and the lag of
 // each node of the circuit.
@@ -203,6 +198,8 @@ func (k *Task) Explain() (text string, ok bool) {
 		return "stopped: " + last.Broken.Error(), true
 	case last.Backfilling:
 		return "backfilling", true
+	case last.now.nodes == nil:
+		return "waiting for a view that it joins", true
 	}
 	d := *last
 	return ivm.ExplainAt(d.program, d.now.nodes, d.measure(k.o.Clock.Now())), true

@@ -95,6 +95,8 @@ type Step struct {
 	resumedFrom *viewstore.Progress
 	// lostState says that the circuit was emptied although the view has not stopped, so that an older checkpoint of it must not be used.
 	lostState bool
+	// beginsWait says that the view, which has missed nothing so far, waits from this step on for a view that it joins.
+	beginsWait bool
 }
 
 // Result is what a step tells the scheduler.
@@ -110,6 +112,8 @@ type Result struct {
 	// IsSaved is set by a step that applies a definition, if the view needs no immediate checkpoint. That is so if a replay would get the
 	// same rows by computing the view at any later tick.
 	IsSaved bool
+	// HasResumed says that the step has built the view's state from its stored rows, which a restart could not do as well again.
+	HasResumed bool
 	// Timed is set if the view must take a step even in ticks that change none of its inputs. Quiet is how long it can nevertheless do
 	// without such steps, or 0.
 	Timed bool

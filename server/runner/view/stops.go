@@ -39,9 +39,13 @@ func (o *Env) FindStop(id delta.RelationID) (log.Position, error) {
 		return log.Position{}, err
 	}
 	defer func() { _ = snap.Close() }()
-	// A view with aggregates stores the Position as its gap start (missed.go). A view that only adds rows stores it with its watermarks.
-	if after, found, err := viewstore.ReadGapStart(snap, id); found && k.Latest().readable || err != nil {
-		return after, err
+	// A view with aggregates stores the Position in its Pause (missed.go). A view that only adds rows stores it with its watermarks.
+	if last := k.Latest(); last.readable && !last.Rel.AppendOnly && last.compiled != nil && last.compiled.MergesMissedEvents() {
+		pause, err := viewstore.ReadPause(snap, id)
+		if pause == nil {
+			return log.Position{}, err
+		}
+		return pause.After, err
 	}
 	p, err := viewstore.ReadTimes(snap, id, currentProgress)
 	if p == nil || !p.Interrupted {

@@ -128,7 +128,7 @@ func (k *Task) computeStream(ctx context.Context, t *Step, from *viewstore.Readi
 // for views from earlier releases. Only the windows after the stored windows are added to result.
 func (k *Task) continueStream(ctx context.Context, t *Step, from *viewstore.Reading, result *viewstore.Sequence) error {
 	v := k.v
-	if err := v.beginContinuing(t, from); err != nil {
+	if err := k.beginContinuing(ctx, t, from); err != nil {
 		return err
 	}
 	if v.rel.Final {

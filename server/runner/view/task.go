@@ -41,6 +41,9 @@ type Task struct {
 	// says since when and why: see noteGap.
 	changedAt   log.Position
 	gapInterval *heap.Unknown
+	// pause and loss are the view's stored records of those names: see missed.go and loss.go.
+	pause *viewstore.Pause
+	loss  loss
 	// splitBatch has the changes that remove other shards' rows after a shard was split, until the first step commits them. It is nil otherwise.
 	splitBatch *viewstore.Batch
 	retry      retry
@@ -155,14 +158,14 @@ func (k *Task) trySkip(t *Step, writes bool) (bool, error) {
 	if mayChangePhase := k.isReopenedBy(t) || k.mayChangeFailure(t); mayChangePhase {
 		return false, nil
 	}
-	// The step must write if the reason why the stored rows are out of date has changed, so that noteGap records it.
-	if writes && k.findGap(t) != k.openGap() {
+	// The step must write if the reason why the stored rows are out of date has changed, so that noteGap records it. Likewise for a loss.
+	if writes && (k.findGap(t) != k.openGap() || k.loss.isUnsaved) {
 		return false, nil
 	}
 	if v.stopCause != nil {
 		// A stopped view skips the step, unless the step is replayed and already stored. The views that read this view may then need its stored
-		// changes.
-		return writes || k.o.WithoutViews, nil
+		// changes. Its first step stores its pause.
+		return writes && (k.pause != nil || !v.needsPause()) || k.o.WithoutViews, nil
 	}
 	if v.isEmpty() || v.isRecomputed() {
 		return false, nil
@@ -190,6 +193,9 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 		k.repeatStop(t)
 	}
 	k.adaptToInputs(t, b)
+	if err := k.awaitJoined(t, b); err != nil {
+		return err
+	}
 	wasRunning := k.v.isRunning()
 	if err := k.stepCircuit(ctx, t, b); err != nil {
 		return err
@@ -217,16 +223,16 @@ func (k *Task) apply(ctx context.Context, t *Step, b *viewstore.Batch) error {
 	if err := k.emitResumedWatermarks(t); err != nil {
 		return err
 	}
-	if err := k.saveProgress(t, b); err != nil || b == nil {
+	if err := k.saveProgress(t, b); err != nil {
+		return err
+	}
+	if err := k.saveLoss(b); err != nil || b == nil {
 		return err
 	}
 	if err := k.expire(ctx, t, b); err != nil {
 		return err
 	}
 	if err := k.noteFailing(t, b); err != nil {
-		return err
-	}
-	if err := k.noteIncompleteInput(t, b); err != nil {
 		return err
 	}
 	return k.noteGap(t, b)
@@ -240,9 +246,14 @@ func (k *Task) findGap(t *Step) (gap heap.Cause) {
 		return heap.Lost
 	case v.isEmpty() && v.isRecomputed():
 		gap = heap.Passed
-	case v.phase == empty:
+	case v.isEmpty() && v.phase != awaitingParts:
 		return heap.Lost
 	}
+	return max(gap, k.findInputGap(t))
+}
+
+// findInputGap is findGap for what the view's inputs cause.
+func (k *Task) findInputGap(t *Step) (gap heap.Cause) {
 	for _, in := range t.Inputs {
 		if in.Outcome != nil && slices.Contains(k.v.inputs, in.Relation) {
 			// A greater heap.Cause is worse. The cause is capped at Stale, because an input that is Lost leaves this view's own state intact.

@@ -5,16 +5,11 @@ import (
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
-	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
-
-// ErrStateLost stops a view that cannot be computed again. Its rows stay readable, since they may exist nowhere else.
-var ErrStateLost = errs.New(errs.Unavailable, "its state is lost, rows that it was computed from have expired or were read by lookup, "+
-	"and its rows are neither groups nor events that can be continued: restore a backup, or copy its rows with CREATE TABLE AS and create it again")
 
 // A tier is a view that downsamples its input into time buckets. A coarser tier, such as daily totals, reads a finer tier, such as hourly
 // totals, and keeps the results of buckets that have expired from the finer tier (Program.Keeps). The finer tier's ordinary changes do not
@@ -41,11 +36,16 @@ func (k *Task) linkFinerTiers(t *Step, v *view) {
 	}
 }
 
-// prepareFill prepares the view's empty circuit for being computed from the given snapshot. It gives the circuit the watermarks of its
+// prepareFill prepares the view's empty circuit for being computed from the given snapshot, which may be nil. It gives the circuit the watermarks of its
 // inputs, and the expired rows that its downsampling inputs still have in their state.
 func (t *Step) prepareFill(ctx context.Context, v *view, at *version.Version) error {
 	t.task.linkFinerTiers(t, v)
-	v.program.StartAt(t.Frame.Moment.Streams, func(id delta.RelationID) map[int]int64 { return at.View(id).Exported })
+	v.program.StartAt(t.Frame.Moment.Streams, func(id delta.RelationID) map[int]int64 {
+		if at == nil {
+			return nil
+		}
+		return at.View(id).Exported
+	})
 	return v.program.TakeHidden(ctx)
 }
 
@@ -58,9 +58,8 @@ type fillReport struct {
 	restarted bool
 	// fillReason is the reason why the view's circuit was empty.
 	fillReason fillReason
-	// keptStoredRows is set if the view kept stored rows that it could not compute again. mayLackInput is set if those rows may lack the
-	// effect of some input, as after the view was stopped.
-	keptStoredRows, mayLackInput bool
+	// keptStoredRows is set if the view kept stored rows that it could not compute again.
+	keptStoredRows bool
 	// sharedFillAt is the Position at which a changed definition makes all members of a cluster compute the view. definedAt is the Position
 	// at which a new definition emptied the circuit. Each is zero if no definition caused the computation.
 	sharedFillAt, definedAt log.Position
@@ -70,7 +69,7 @@ type fillReport struct {
 // update them. That is so if all rows of an append-only view were replaced (restarted). It can also be so for a downsampling view: its
 // change does not show what happened to expired time buckets, and partial aggregates that should only grow may have shrunk.
 func (t *Step) noteFilled(v *view, restarted bool) {
-	f := &fillReport{at: t.To, restarted: restarted, fillReason: v.fillReason, keptStoredRows: v.keptStoredRows, mayLackInput: v.mayLackInput, sharedFillAt: v.sharedFillAt, definedAt: v.definedAt}
+	f := &fillReport{at: t.To, restarted: restarted, fillReason: v.fillReason, keptStoredRows: v.keptStoredRows, sharedFillAt: v.sharedFillAt, definedAt: v.definedAt}
 	mayChangeExpiredBuckets := v.rel.Expires() && !v.keptStoredRows
 	mayShrinkPartialStates := f.isRedefined() && v.rel.Growing()
 	affectsCoarserTiers := !v.rel.AppendOnly && (mayChangeExpiredBuckets || mayShrinkPartialStates)
@@ -123,10 +122,10 @@ func (k *Task) resetAfterInputFill(in *catalog.Relation, f *fillReport) {
 		return
 	}
 	// open resets the view's fields, so those that guide the computation are set afterwards. The view keeps its closed windows, and inherits
-	// from the input whether rows may be missing and whether all members of a cluster compute it in this tick.
+	// from the input whether all members of a cluster compute it in this tick.
 	k.open(v.rel)
 	v.fillReason, v.keepsClosedWindows = finerTierRefilled, true
-	v.mayLackInput, v.sharedFillAt = f.mayLackInput, f.sharedFillAt
+	v.sharedFillAt = f.sharedFillAt
 	if f.isRedefined() {
 		v.fillReason = replaced
 	}
@@ -140,4 +139,22 @@ func (k *Task) needsCheckpoint() bool {
 		return false
 	}
 	return v.program.Windowed() || v.rel.DefinedByPast() || k.catalog.FindExpiringInput(v.rel) != nil
+}
+
+// mustKeepExpiredGroups reports whether the view is a tier whose expired groups must stay in its state, because a coarser tier needs them
+// whole. They also stay if that is so for a tier below the view, which can then change rows of any age.
+func (k *Task) mustKeepExpiredGroups(snap *catalog.Snapshot) bool {
+	isTier := func(rel *catalog.Relation) bool {
+		return rel.Kind == catalog.MaterializedView && rel.Expires() && !rel.AppendOnly
+	}
+	return isTier(k.v.rel) && slices.ContainsFunc(snap.WithSources(k.v.rel), func(tier *catalog.Relation) bool {
+		if !isTier(tier) {
+			return false
+		}
+		finer := k.o.findProgram(tier, snap)
+		return finer != nil && slices.ContainsFunc(snap.Dependents(tier.ID), func(reader *catalog.Relation) bool {
+			coarser := k.o.findProgram(reader, snap)
+			return coarser != nil && coarser.NeedsWholeGroups(tier.ID, finer)
+		})
+	})
 }

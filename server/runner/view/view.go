@@ -43,10 +43,12 @@ type view struct {
 	// discardsRows is set if the stored rows come from a replaced query that kept no results of expired input. Nothing has checked that such
 	// rows are valid for the new query, so they are discarded when the new circuit is computed, just as a backfill discards them.
 	discardsRows bool
-	// definedAt is the Position of the tick in which a new definition emptied the circuit. mayLackInput is set when the stored
-	// rows that were kept may lack some input: see mayMissInput.
-	definedAt    log.Position
-	mayLackInput bool
+	// definedAt is the Position of the tick in which a new definition emptied the circuit.
+	definedAt log.Position
+	// lossInFill is what the computation from the inputs has found to be missing. acceptsLoss is set from a definition WITH (discard_expired)
+	// until that computation has ended.
+	lossInFill  ivm.Loss
+	acceptsLoss bool
 	// sharedFillAt is the Position of the tick in which the view is computed from its inputs because its definition, or that of an input, has
 	// changed. All members of a cluster compute the view in that tick. In contrast, a member that has lost the state computes it alone.
 	sharedFillAt log.Position
@@ -55,6 +57,8 @@ type view struct {
 	computedAt log.Position
 	// keepsHistory caches preservesHistory: the view has rows that may not be computable from its inputs again.
 	keepsHistory bool
+	// keepsExpiredGroups caches mustKeepExpiredGroups.
+	keepsExpiredGroups bool
 	// hasOrderedReader is set when a temporal join or a view with emit = 'on_window_close' reads the view, directly or not.
 	hasOrderedReader bool
 	// pending buffers output that has not been written yet, and can spill to disk. It has either the output of a large step, or a newly
@@ -81,8 +85,6 @@ type view struct {
 	recentWorkMemory limit.Bytes
 	// gaveUpOnMemory is set once a backfill or a verification has waited in vain for other steps to free memory. It does not wait again.
 	gaveUpOnMemory bool
-	// lacksExpired is set when the view has lost its state, and was computed again from inputs that have lost rows.
-	lacksExpired bool
 	// mustNotWait is set during Task.NeedsTick, which the scheduler calls with its mutex held. A read of evicted state whose store is closed
 	// then fails with errSuspended instead of waiting for the disk.
 	mustNotWait bool
@@ -148,6 +150,12 @@ func (v *view) skip(m *ivm.Moment, to log.Position) bool {
 	return true
 }
 
+// setMoment gives the program the time and the options of its next step or fill.
+func (v *view) setMoment(m ivm.Moment) {
+	v.program.At(m, v.rel.Timing)
+	v.program.KeepExpiredGroups(v.keepsExpiredGroups)
+}
+
 // step runs the circuit on the deltas, and sets v.out and v.stepErr.
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
 	v.account.ResetPeak()
@@ -158,7 +166,7 @@ func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta
 		m.Shared = m.Shared && !m.Ahead && v.sharedFillAt != to
 		// For the same steps, an event on which the query fails is not kept for a corrected query.
 		m.AwaitsCorrection = v.awaitsCorrection() && !m.Ahead && v.sharedFillAt != to
-		v.program.At(m, v.rel.Timing)
+		v.setMoment(m)
 		v.out, err = v.program.Circuit.Step(v.withOverflow(ctx), deltas, to)
 		return err
 	})

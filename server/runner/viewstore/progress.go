@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"time"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -25,8 +24,8 @@ import (
 //   - The Stop and the field Times, which encodes the watermarks and the number of rows read from each input. WriteTimes overwrites them.
 //   - The fields Failed and LatePoints, to which AddEvents adds. Failed counts the events on which the query has failed. A late point has
 //     the watermarks at a point of the input where late rows arrived, so that a replay treats the same rows as late.
-//   - The gap start, which is not a field. It is the Position after which the stored aggregates of a view that is not running lack input.
-//   - The time at which the view last joined events with a failing or stopped view, which is not a field either.
+//   - The Pause of a view that is not running.
+//   - The Loss of a view whose rows may be wrong.
 //
 // When a view resumes, Reading.CountAfter, at the end of this file, tells it how many input rows it has missed.
 type Progress struct {
@@ -49,12 +48,12 @@ type Stop struct {
 
 // The first byte of a key in a view's progress index says what the entry holds.
 const (
-	latePointEntry  = 'c' // the watermarks at a point where late rows arrived
-	definedEntry    = 'd' // the Stop and the watermarks from which a new definition resumed
-	failedEntry     = 'f' // an event on which the query has failed
-	incompleteEntry = 'i' // when events last met an input that lacked rows
-	gapStartEntry   = 'l' // the Position after which the stored aggregates lack input
-	newestEntry     = 'n' // the current Stop and watermarks
+	latePointEntry = 'c' // the watermarks at a point where late rows arrived
+	definedEntry   = 'd' // the Stop and the watermarks from which a new definition resumed
+	failedEntry    = 'f' // an event on which the query has failed
+	lossEntry      = 'i' // the Loss
+	pauseEntry     = 'l' // the Pause
+	newestEntry    = 'n' // the current Stop and watermarks
 )
 
 // progressIndex returns the id of the index that has a view's Progress. No id of the catalog has these high bits.
@@ -149,42 +148,71 @@ func ResetProgress(b *Batch, view delta.RelationID) error {
 	return b.DeleteIndex(progressIndex(view), timesKey(log.Position{}))
 }
 
-// ReadGapStart returns the Position up to which a view's stored aggregates include their input. It is stored only while the view has no
-// state, so that the view can add the later events when it resumes.
-func ReadGapStart(from heap.Reader, view delta.RelationID) (after log.Position, found bool, _ error) {
-	value, found, err := from.GetIndex(progressIndex(view), []byte{gapStartEntry})
+// Pause is stored while a view has no state, so that the view can take the later events when it resumes.
+type Pause struct {
+	// After is the Position up to which the view's stored rows include their input.
+	After log.Position
+	// Since is the log's time at which the pause began, in Unix microseconds. Releases up to 0.20270105 stored only After.
+	Since int64
+	// Waits says that the view has paused only because a view that it joins could not be read. IsNew says that it has never been computed.
+	Waits, IsNew bool
+}
+
+// ReadPause returns a view's Pause, or nil.
+func ReadPause(from heap.Reader, view delta.RelationID) (*Pause, error) {
+	value, found, err := from.GetIndex(progressIndex(view), []byte{pauseEntry})
 	if err != nil || !found {
-		return after, false, err
+		return nil, err
 	}
-	after, err = delta.DecodePosition(value)
-	return after, true, err
+	p := &Pause{}
+	if len(value) == binary.Size(p.After) {
+		p.After, err = delta.DecodePosition(value)
+	} else if _, err = binary.Decode(value, binary.BigEndian, p); err != nil {
+		err = errs.New(errs.Corrupt, "the pause of materialized view %d: %w", view, err)
+	}
+	return p, err
 }
 
-// WriteGapStart records that a view's stored aggregates lack the input after a Position.
-func WriteGapStart(b *Batch, view delta.RelationID, after log.Position) error {
-	return b.SetIndex(progressIndex(view), []byte{gapStartEntry}, after.AppendBinary(nil))
+// WritePause stores a view's Pause, or deletes it if p is nil.
+func WritePause(b *Batch, view delta.RelationID, p *Pause) error {
+	if p == nil {
+		return b.DeleteIndex(progressIndex(view), []byte{pauseEntry})
+	}
+	value, err := binary.Append(nil, binary.BigEndian, p)
+	if err != nil {
+		return err
+	}
+	return b.SetIndex(progressIndex(view), []byte{pauseEntry}, value)
 }
 
-// DeleteGapStart removes the Position that WriteGapStart has stored. It is called when the view's state has been computed again.
-func DeleteGapStart(b *Batch, view delta.RelationID) error {
-	return b.DeleteIndex(progressIndex(view), []byte{gapStartEntry})
+// Loss records that a view's rows may be wrong.
+type Loss struct {
+	// Discards is the view's catalog.Relation.Discards at the time. A definition with a greater number has accepted the loss.
+	Discards uint64
+	Reason   ivm.Loss
 }
 
-// ReadIncompleteInput returns the time that WriteIncompleteInput has last stored for a view.
-func ReadIncompleteInput(from heap.Reader, view delta.RelationID) (at time.Time, found bool, _ error) {
-	value, found, err := from.GetIndex(progressIndex(view), []byte{incompleteEntry})
-	micros, _ := binary.Varint(value)
-	return time.UnixMicro(micros), found, err
+// ReadLoss returns a view's Loss, or nil.
+func ReadLoss(from heap.Reader, view delta.RelationID) (*Loss, error) {
+	value, found, err := from.GetIndex(progressIndex(view), []byte{lossEntry})
+	if err != nil || !found {
+		return nil, err
+	}
+	// Releases up to 0.20270105 stored a time, as a varint, which never begins with a zero.
+	if len(value) < lossHeaderSize || value[0] != 0 {
+		return &Loss{Reason: ivm.LostEarlier}, nil
+	}
+	return &Loss{binary.BigEndian.Uint64(value[1:]), ivm.Loss(value[lossHeaderSize:])}, nil
 }
 
-// WriteIncompleteInput records that a view has joined events with a view that was failing or stopped at the given time.
-func WriteIncompleteInput(b *Batch, view delta.RelationID, at time.Time) error {
-	return b.SetIndex(progressIndex(view), []byte{incompleteEntry}, binary.AppendVarint(nil, at.UnixMicro()))
-}
+const lossHeaderSize = 1 + 8
 
-// DeleteIncompleteInput removes that record.
-func DeleteIncompleteInput(b *Batch, view delta.RelationID) error {
-	return b.DeleteIndex(progressIndex(view), []byte{incompleteEntry})
+// WriteLoss stores a view's Loss, or deletes it if l is nil.
+func WriteLoss(b *Batch, view delta.RelationID, l *Loss) error {
+	if l == nil {
+		return b.DeleteIndex(progressIndex(view), []byte{lossEntry})
+	}
+	return b.SetIndex(progressIndex(view), []byte{lossEntry}, append(binary.BigEndian.AppendUint64([]byte{0}, l.Discards), l.Reason...))
 }
 
 // CountAfter returns the number of rows that a stream or an append-only view has received after the given Position. lost is true if some

@@ -1,6 +1,7 @@
 package sql_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -19,9 +20,15 @@ func TestReplacingStateWithoutRows(t *testing.T) {
 		"INSERT INTO e VALUES ('2020-01-01 10:00', 100)", "ALTER TABLE e SET (retention = '1 ms')")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
 	nodetest.Refused(t, c, "CREATE OR REPLACE MATERIALIZED VIEW hiding AS SELECT time_bucket('1 day', ts), sum(v)"+days, "55000")
-	nodetest.Exec(t, c, "CREATE OR REPLACE "+final+", count(*) FROM tumble(e, ts, '1 day') GROUP BY 1",
-		"CREATE OR REPLACE MATERIALIZED VIEW failing AS SELECT time_bucket('1 day', ts), 1000 / nullif(sum(v) - 100, 0) x"+days)
-	nodetest.Eventually(t, c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap:%' ORDER BY 1", "failing\nopen")
+	for view, query := range map[string]string{
+		"open WITH (emit = 'on_window_close'%s)": "SELECT window_start, sum(v), count(*) FROM tumble(e, ts, '1 day') GROUP BY 1",
+		"failing WITH (on_fault = 'fail'%s)":     "SELECT time_bucket('1 day', ts), 1000 / nullif(sum(v) - 100, 0) x" + days,
+	} {
+		const replace = "CREATE OR REPLACE MATERIALIZED VIEW "
+		nodetest.Refused(t, c, replace+strings.Replace(view, "%s", "", 1)+" AS "+query, "55000")
+		nodetest.Exec(t, c, replace+strings.Replace(view, "%s", ", discard_expired", 1)+" AS "+query)
+	}
+	nodetest.Expect(t, c, "SELECT (SELECT count(*) FROM open), count(*) FROM failing", "0|0")
 }
 
 // A window over a join stays open while a partner can still come.
@@ -40,20 +47,18 @@ func TestWindowsWaitForPartners(t *testing.T) {
 }
 
 // A stored maximum cannot fall when the finer tier revises the row that it came from.
-func TestRetractedExtremeIsAGap(t *testing.T) {
+func TestRetractedExtremeFailsTheView(t *testing.T) {
 	t.Parallel()
 	s := nodetest.Start(t)
-	s.ExemptFromReplay("coarse") // a replay does not have the gap
+	s.ExemptFromReplay("coarse") // a replay loses nothing
 	c := s.Connect(t)
 	const coarse = "MATERIALIZED VIEW coarse AS SELECT time_bucket('100 years', ts) ts, max(a) FROM fine"
 	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz, v int) WITH (append_only)",
 		"CREATE MATERIALIZED VIEW fine AS SELECT time_bucket('1 min', ts) ts, avg(v) a FROM s GROUP BY 1", "CREATE "+coarse+" GROUP BY 1",
 		"INSERT INTO s VALUES ('2020-01-01', 50)", "ALTER MATERIALIZED VIEW fine SET (retention = '1 day')")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM fine", "0")
-	const gaps = "SELECT count(*) FROM miracledb_views WHERE warning LIKE '%gap:%'"
 	nodetest.Exec(t, c, "CREATE OR REPLACE "+coarse+" WHERE a > 0 GROUP BY 1", "INSERT INTO s VALUES ('2090-01-01', 100)")
 	nodetest.Expect(t, c, "SELECT max::int FROM coarse", "100")
-	nodetest.Expect(t, c, gaps, "0")
 	nodetest.Exec(t, c, "INSERT INTO s VALUES ('2090-01-01', 0)")
-	nodetest.Eventually(t, c, gaps, "1")
+	nodetest.Refused(t, c, "TABLE coarse", "55000")
 }

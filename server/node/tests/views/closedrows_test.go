@@ -59,7 +59,7 @@ func TestClosedRowsSurviveDDL(t *testing.T) {
 		}
 		want += fmt.Sprintf("\nr%d|100", i)
 		fixture.WantRows(t, c, "SELECT region, total FROM billed", want[1:])
-		fixture.WantRows(t, c, "SELECT warning FROM miracledb_views WHERE name = 'billed' AND warning LIKE '%gap%'", "")
+		fixture.WantRows(t, c, "SELECT error FROM miracledb_views WHERE name = 'billed' AND state <> 'live'", "")
 	}
 	nodetest.Eventually(t, c, "SELECT e->'after'->>'region', e->'after'->>'total' FROM (SELECT _value::json e, _offset FROM invoices) t ORDER BY _offset", want[1:])
 }

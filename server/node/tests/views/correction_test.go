@@ -55,7 +55,7 @@ func TestACorrectionGivesTheRowsOfTheCorrectQuery(t *testing.T) {
 			}
 		}
 	}
-	p.expectGaps("")
+	p.expectInexact("")
 	p.s.CheckReplay(t)
 }
 
@@ -74,7 +74,7 @@ func TestAnEventOfAClosedWindowCannotFail(t *testing.T) {
 	p.exec(fmt.Sprintf(replaceFinal, "summed", fmt.Sprintf(summed, "10 / greatest(k, 1)")))
 	p.insert(1, 200)
 	p.expect("summed", "0 5 20|2")
-	p.expectGaps("")
+	p.expectInexact("")
 }
 
 func TestSessionsGainACondition(t *testing.T) {
@@ -98,7 +98,7 @@ func TestExpiredEventsThatNoOperatorKeepsAllowAReplacement(t *testing.T) {
 	p.exec(fmt.Sprintf(replaceFinal, "ordered", fmt.Sprintf(ordered, "WHERE true")))
 	p.insert(3, 200)
 	nodetest.Expect(t, p.c, "SELECT k FROM ordered ORDER BY 1", "1\n2")
-	p.expectGaps("")
+	p.expectInexact("")
 }
 
 func TestLocalDatesPassOnTheirWatermark(t *testing.T) {
@@ -121,8 +121,9 @@ func TestAPatternFailsEarlyOnlyWhereItsSearchWould(t *testing.T) {
 	nodetest.Expect(t, p.c, "TABLE found", "0")
 }
 
-func TestAStopIsAGapOnlyIfAMissedEventMayBeLate(t *testing.T) {
-	for last, gaps := range map[int]string{200: "0", 100: "1"} {
+// An event that would have been late counts, because the view has not closed its window.
+func TestAResumedViewCountsTheEventsOfItsOpenWindows(t *testing.T) {
+	for _, last := range []int{200, 100} {
 		t.Run(fmt.Sprint(last), func(t *testing.T) {
 			t.Parallel()
 			c := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}).Connect(t)
@@ -133,7 +134,7 @@ func TestAStopIsAGapOnlyIfAMissedEventMayBeLate(t *testing.T) {
 			nodetest.Eventually(t, c, "SELECT state FROM miracledb_views", "stopped")
 			nodetest.Exec(t, c, fmt.Sprintf(replaceFinal, "sized", fmt.Sprintf(sized, "least(size, 1)")))
 			nodetest.Expect(t, c, "SELECT count(*) FROM sized", "2")
-			nodetest.Eventually(t, c, "SELECT state, (coalesce(warning, '') LIKE '%gap:%')::int FROM miracledb_views", "live|"+gaps)
+			nodetest.Eventually(t, c, "SELECT state FROM miracledb_views", "live")
 		})
 	}
 }
@@ -168,5 +169,5 @@ func TestACorrectedEventWithoutATimeIsNoGap(t *testing.T) {
 	p.exec("INSERT INTO s VALUES (0, NULL), (0, 'infinity')", fmt.Sprintf(replaceFinal, "summed", fmt.Sprintf(summed, "greatest(k, 1)")))
 	p.insert(1, 200)
 	p.expect("summed", "1 1|0")
-	p.expectGaps("")
+	p.expectInexact("")
 }

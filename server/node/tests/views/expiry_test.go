@@ -43,19 +43,20 @@ func TestAReadOfThePastFailsForExpiredRows(t *testing.T) {
 }
 
 // A group whose input has expired keeps a stored NULL, because that may stand for a column which the view did not have yet.
-func TestAKeptGroupWarnsIfAComputedColumnStaysNull(t *testing.T) {
+func TestAKeptGroupFailsIfAComputedColumnStaysNull(t *testing.T) {
 	p := startPipeline(t, "retention = '1 minute'")
 	const tier = `CREATE OR REPLACE MATERIALIZED VIEW tier WITH (retention = '100 years') AS
 		SELECT time_bucket('1 day', ts), count(*), CASE WHEN count(*) > 1 THEN 'many' END AS size FROM s WHERE k < %d GROUP BY 1`
-	const hasGap = "SELECT coalesce(warning LIKE '%gap:%', false) FROM miracledb_views WHERE name = 'tier'"
 	p.exec(fmt.Sprintf(tier, 10))
 	p.insert(1, 60)
 	p.exec("TABLE tier")
 	p.now.Advance(2 * time.Minute)
 	nodetest.Eventually(t, p.c, "SELECT count(*) FROM s", "0")
 	p.exec(fmt.Sprintf(tier, 11))
-	nodetest.Expect(t, p.c, hasGap, "f")
+	nodetest.Expect(t, p.c, "SELECT count FROM tier", "1")
 	p.insert(1, 120)
-	nodetest.Expect(t, p.c, "SELECT count FROM tier", "2")
-	nodetest.Eventually(t, p.c, hasGap, "t")
+	nodetest.Refused(t, p.c, "TABLE tier", "55000")
+	p.exec(accepting(fmt.Sprintf(tier, 11)))
+	p.insert(1, 180)
+	nodetest.Expect(t, p.c, "SELECT count FROM tier", "3")
 }

@@ -198,13 +198,13 @@ func TestReplaceKeepsWhatCannotBeComputed(t *testing.T) {
 	}
 	nodetest.Exec(t, c, insert(11, 1), insert(9, 1))
 	nodetest.Expect(t, c, fmt.Sprintf(shown, "sum"), "09,10) 10,1) 11,15) 12,40)")
-	nodetest.Expect(t, c, "SELECT sum, (SELECT count(*) FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "66|0")
+	nodetest.Expect(t, c, "SELECT sum FROM daily", "66")
 
 	nodetest.Exec(t, c, fmt.Sprintf(hourly, "hour", "sum(10 * v), count(*)"), insert(12, 1), insert(10, 1))
 	s.Stop(t)
 	_, c = fixture.StartAt(t, s.Data, now)
 	nodetest.Expect(t, c, fmt.Sprintf(shown, "concat(sum, ',', count)"), "09,10,) 10,11,) 11,15,) 12,50,2)")
-	nodetest.Expect(t, c, "SELECT sum, (SELECT string_agg(name, ' ' ORDER BY name) FROM miracledb_views WHERE warning LIKE '%gap%') FROM daily", "86|daily hourly")
+	nodetest.Expect(t, c, "SELECT sum FROM daily", "86")
 	wantStates(t, c, map[string]string{
 		fmt.Sprintf(hourly, "day", "sum(v), count(*)"):             "55000",
 		fmt.Sprintf(hourly, "hour", "count(v) sum, count(*)"):      "55000",
@@ -217,10 +217,10 @@ func TestWarningsOfRowsThatStay(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, v int) WITH (append_only, retention = '1 day')")
-	for aggregate, freezes := range map[string]bool{"sum": false, "avg": true} {
+	for _, aggregate := range []string{"sum", "avg"} { // No event has expired, so no group stays.
 		const days = "CREATE OR REPLACE MATERIALIZED VIEW %s_days AS SELECT at::date, %[1]s(%s) FROM s GROUP BY 1"
 		nodetest.Exec(t, c, fmt.Sprintf(days, aggregate, "v"))
-		if w := warningsOf(t, s, fmt.Sprintf(days, aggregate, "2 * v")); strings.Contains(w, "later events do not change them") != freezes {
+		if w := warningsOf(t, s, fmt.Sprintf(days, aggregate, "2 * v")); !strings.Contains(w, "keeps the rows that cannot be computed") {
 			t.Errorf("%s: %q", aggregate, w)
 		}
 	}
@@ -284,25 +284,29 @@ func TestAnInputWithoutRowsHasNotExpired(t *testing.T) {
 	}
 }
 
-func TestAContinuedSumThatIsRoundedWarns(t *testing.T) {
+func TestARoundedSumIsNotContinued(t *testing.T) {
 	t.Parallel()
 	now := clock.NewManual(fixture.NextHour())
 	_, c := fixture.StartAt(t, t.TempDir(), now)
-	define := func(filter string) {
-		for name, sum := range map[string]string{"whole": "sum(price)::int", "tenths": "sum(price)::numeric(9, 1)", "cents": "sum(price)::numeric(9, 2)", "items": "sum(n)::int"} {
-			nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s AS SELECT at::date, %s FROM s %s GROUP BY 1", name, sum, filter))
-		}
-	}
+	const define = "CREATE OR REPLACE MATERIALIZED VIEW %s AS SELECT at::date, %s FROM s %s GROUP BY 1"
 	const insert = "INSERT INTO s VALUES ('2024-01-01', 0.44, 1)"
+	sums := map[string]string{"whole": "sum(price)::int", "tenths": "sum(price)::numeric(9, 1)", "cents": "sum(price)::numeric(9, 2)", "items": "sum(n)::int"}
 	nodetest.Exec(t, c, "CREATE TABLE s (at timestamptz, price numeric(5, 2), n bigint) WITH (append_only, retention = '1 day')")
-	define("")
+	for name, sum := range sums {
+		nodetest.Exec(t, c, fmt.Sprintf(define, name, sum, ""))
+	}
 	nodetest.Exec(t, c, insert)
 	now.Advance(48 * time.Hour)
 	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
-	define("WHERE n > 0")
+	for name, sum := range sums {
+		if replace := fmt.Sprintf(define, name, sum, "WHERE n > 0"); name == "whole" || name == "tenths" {
+			nodetest.Refused(t, c, replace, "55000")
+		} else {
+			nodetest.Exec(t, c, replace)
+		}
+	}
 	nodetest.Exec(t, c, insert)
-	nodetest.Expect(t, c, "SELECT (SELECT sum FROM cents), (SELECT sum FROM items)", "0.88|2")
-	nodetest.Eventually(t, c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap%' ORDER BY 1", "tenths\nwhole")
+	nodetest.Expect(t, c, "SELECT (SELECT sum FROM cents), (SELECT sum FROM items), (SELECT sum FROM tenths)", "0.88|2|0.9")
 }
 
 func TestOtherViewsContinueTheirRows(t *testing.T) {
@@ -319,14 +323,13 @@ func TestOtherViewsContinueTheirRows(t *testing.T) {
 	now.Advance(48 * time.Hour)
 	nodetest.Eventually(t, c, "SELECT count(*) FROM s", "0")
 	nodetest.Exec(t, c, insert(3))
-	s, c = withoutCheckpoints(t, s, now)
+	_, c = withoutCheckpoints(t, s, now)
 	nodetest.Exec(t, c, insert(4), "INSERT INTO s VALUES ('2024-01-01 10:01:00Z', 99)")
-	nodetest.Expect(t, c, "SELECT (SELECT sum(n) FROM closed), (SELECT count FROM days), (SELECT sum(avg) FROM means), (SELECT sum FROM running)", "3|5|10|6")
-	nodetest.Eventually(t, c, "SELECT name, state, warning LIKE '%resumed at%', warning LIKE '%could not be continued%' FROM miracledb_views WHERE name IN ('means', 'running') ORDER BY 1",
-		"means|live|t|t\nrunning|stopped|f|f")
-	if w := warningsOf(t, s, "CREATE TABLE saved AS TABLE running", "DROP MATERIALIZED VIEW running"); !strings.Contains(w, "has stopped") {
-		t.Error(w)
-	}
+	nodetest.Expect(t, c, "SELECT count FROM days", "5")
+	nodetest.Refused(t, c, "TABLE means", "55000")   // Its first minute cannot take the last event.
+	nodetest.Refused(t, c, "TABLE running", "55000") // Its rows depend on each other.
+	nodetest.Exec(t, c, "SET miracledb.read = stale", "CREATE TABLE saved AS TABLE running")
+	nodetest.Expect(t, c, "SELECT (SELECT sum(n) FROM closed), (SELECT sum(avg) FROM means), (SELECT sum FROM saved)", "3|10|6")
 }
 
 func TestATierOfAnotherDatabaseIsReplaced(t *testing.T) {
@@ -348,7 +351,7 @@ func TestATierOfAnotherDatabaseIsReplaced(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT sum FROM tier", "8")
 }
 
-func TestAStoppedTierWithAFailingRowStaysReadable(t *testing.T) {
+func TestAStoppedTierWithAFailingRowKeepsItsRows(t *testing.T) {
 	t.Parallel()
 	now := clock.NewManual(fixture.NextHour())
 	s, c := fixture.StartAt(t, t.TempDir(), now)
@@ -358,13 +361,14 @@ func TestAStoppedTierWithAFailingRowStaysReadable(t *testing.T) {
 	nodetest.Exec(t, c, "INSERT INTO s (v) VALUES (0)")
 	_, c = withoutCheckpoints(t, s, now)
 	const shown = "SELECT max, (SELECT state FROM miracledb_views) FROM tier"
+	nodetest.Refused(t, c, shown, "55000")
+	nodetest.Exec(t, c, "SET miracledb.read = stale")
 	nodetest.Expect(t, c, shown, "25|stopped")
-	nodetest.Exec(t, c, "ALTER MATERIALIZED VIEW tier SET (on_fault = 'skip')", "INSERT INTO s (v) VALUES (2)")
+	nodetest.Exec(t, c, fixture.ReadsLatest, "ALTER MATERIALIZED VIEW tier SET (on_fault = 'skip')", "INSERT INTO s (v) VALUES (2)")
 	nodetest.Expect(t, c, shown, "50|live")
-	const replace, gaps = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT ts::date, max(%d / nullif(v, 0)) FROM s GROUP BY 1",
-		"SELECT count(*), (SELECT max FROM tier) FROM miracledb_views WHERE warning LIKE '%gap:%'"
+	const replace = "CREATE OR REPLACE MATERIALIZED VIEW tier AS SELECT ts::date, max(%d / nullif(v, 0)) FROM s GROUP BY 1"
 	nodetest.Exec(t, c, fmt.Sprintf(replace, 100))
-	nodetest.Expect(t, c, gaps, "0|50")
+	nodetest.Expect(t, c, shown, "50|live")
 	nodetest.Exec(t, c, "INSERT INTO s (v) VALUES (1); "+fmt.Sprintf(replace, 101))
-	nodetest.Expect(t, c, gaps, "1|50")
+	nodetest.Expect(t, c, shown, "101|live")
 }

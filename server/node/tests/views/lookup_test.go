@@ -98,7 +98,7 @@ func TestTemporalJoinOfALargeTransaction(t *testing.T) {
 	fixture.WantRows(t, c, "TABLE v", "70001|40020")
 }
 
-// A replacement does not join old events with today's table. Those of an open window have no stored row, so they are, with a warning.
+// A replacement does not join old events with today's table. Those of an open window have no stored row, so the statement must accept that they are.
 func TestReplacedTemporalJoin(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
@@ -110,9 +110,9 @@ func TestReplacedTemporalJoin(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT item, sum FROM v", "jam|9")
 	nodetest.Exec(t, c, "INSERT INTO s VALUES ('tea', '2026-01-01'), ('jam', '2026-01-01')")
 	nodetest.Expect(t, c, "SELECT item, sum FROM v ORDER BY 1", "jam|109\ntea|3")
-	nodetest.Exec(t, c, "CREATE OR REPLACE "+fmt.Sprintf(final, ", count(*)"), "INSERT INTO s VALUES ('tea', '2026-01-03')")
+	nodetest.Refused(t, c, "CREATE OR REPLACE "+fmt.Sprintf(final, ", count(*)"), "55000")
+	nodetest.Exec(t, c, accepting("CREATE OR REPLACE "+fmt.Sprintf(final, ", count(*)")), "INSERT INTO s VALUES ('tea', '2026-01-03')")
 	nodetest.Expect(t, c, "SELECT sum, count FROM f", "206|4")
-	nodetest.Eventually(t, c, "SELECT warning LIKE '%gap: %looked up again%' FROM miracledb_views WHERE name = 'f'", "t")
 }
 
 // Running the view's query in the transaction would join the old event with the new rate.

@@ -43,5 +43,5 @@ func TestAPublicationGoesOnAfterACrashWithoutACheckpoint(t *testing.T) {
 	p.insert(1, 190)
 	expectPublished(3)
 	p.expect("closed", "1 1 1|1")
-	p.expectGaps("")
+	p.expectInexact("")
 }

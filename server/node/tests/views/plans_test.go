@@ -67,5 +67,5 @@ func TestPercentilesOfAnArrayKeepTheirCheckpoint(t *testing.T) {
 	_, c = fixture.StartAt(t, dir, now)
 	nodetest.Exec(t, c, "INSERT INTO e VALUES ('2020-01-01 00:01:20Z', 3), ('2020-01-01 00:05:00Z', 4)")
 	nodetest.Expect(t, c, "SELECT ends FROM v ORDER BY window_start", "{1,1}\n{2,3}")
-	nodetest.Expect(t, c, "SELECT late_rows, count(*) FILTER (WHERE warning LIKE '%gap%') FROM miracledb_views GROUP BY 1", "1|0")
+	nodetest.Expect(t, c, "SELECT late_rows, count(*) FILTER (WHERE error IS NOT NULL) FROM miracledb_views GROUP BY 1", "1|0")
 }

@@ -29,9 +29,10 @@ func (p *pipeline) loseCheckpoint() {
 	p.start()
 }
 
-func (p *pipeline) expectGaps(views string) {
+// expectInexact checks which views fail because their rows may be wrong.
+func (p *pipeline) expectInexact(views string) {
 	p.t.Helper()
-	nodetest.Eventually(p.t, p.c, "SELECT name FROM miracledb_views WHERE warning LIKE '%gap:%' ORDER BY 1", views)
+	nodetest.Eventually(p.t, p.c, "SELECT name FROM miracledb_views WHERE error LIKE '%rows may be wrong%' ORDER BY 1", views)
 }
 
 // resumedQueries have $mark in a condition that always holds, and $more where they may gain a column.
@@ -157,7 +158,7 @@ func TestACorrectedQueryComputesTheFailingEvents(t *testing.T) {
 		nodetest.Expect(t, p.c, "SELECT string_agg(share::text, ' ' ORDER BY share) FROM priced", "3 3 6 6 6 6 6")
 		p.expect("closed", "1 4 1|0")
 		p.expect("summed", "1 4 1|0")
-		p.expectGaps("priced")
+		p.expectInexact("")
 	}
 	p.s.CheckReplay(t)
 }
@@ -185,7 +186,7 @@ func TestSkippingAFailingEventLetsItsWindowClose(t *testing.T) {
 }
 
 // The window has closed when its result fails. A query with other aggregates cannot tell which result that was, and a reader has passed it.
-func TestAResultThatHasFailedMayBeAGap(t *testing.T) {
+func TestAResultThatHasFailedMayBeLost(t *testing.T) {
 	p := startPipeline(t, "partitions = 1")
 	define := func(view, divisor string) {
 		p.exec(fmt.Sprintf(replaceFinal, view, "SELECT window_start ts, 1 / "+divisor+" n FROM tumble(s, ts, '1 min') GROUP BY 1"))
@@ -200,12 +201,15 @@ func TestAResultThatHasFailedMayBeAGap(t *testing.T) {
 	for view, divisor := range corrections {
 		define(view, divisor)
 	}
-	nodetest.Expect(t, p.c, "SELECT (SELECT count(*) FROM same), (SELECT count(*) FROM awaited), count(*) FROM other", "2|2|1")
-	p.expectGaps("awaited\nclosed\nother") // The corrected row of awaited is late for closed.
+	nodetest.Expect(t, p.c, "SELECT count(*) FROM same", "2")
+	nodetest.Refused(t, p.c, "TABLE other", "55000")
+	p.expectInexact("awaited\nclosed\nother") // The corrected row of awaited is late for closed.
+	p.exec("SET miracledb.read = stale")
+	nodetest.Expect(t, p.c, "SELECT (SELECT count(*) FROM awaited), count(*) FROM other", "2|1")
 }
 
 // The event has rows from the other side of the join already.
-func TestAFailedEventOfASelfJoinIsAGap(t *testing.T) {
+func TestAFailedEventOfASelfJoinIsLost(t *testing.T) {
 	p := startPipeline(t, "partitions = 1")
 	define := func(divisor string) {
 		p.exec(fmt.Sprintf(replaceFinal, "paired", "SELECT a.* FROM (SELECT ts, 1 / "+divisor+" AS n FROM s) a "+
@@ -218,8 +222,8 @@ func TestAFailedEventOfASelfJoinIsAGap(t *testing.T) {
 	define("greatest(k, 1)")
 	p.loseCheckpoint()
 	define("greatest(1, k)")
-	p.exec("TABLE paired")
-	p.expectGaps("paired")
+	nodetest.Refused(t, p.c, "TABLE paired", "55000")
+	p.expectInexact("paired")
 }
 
 func TestAReplacementUndoesAWrongClock(t *testing.T) {
@@ -302,7 +306,7 @@ func TestAReplacementRemovesTheSlowerInput(t *testing.T) {
 	nodetest.Expect(t, p.c, "SELECT count(*), count(DISTINCT ts) FROM ordered", "6|6")
 	// These branches have closed different windows, which one watermark cannot stand for.
 	nodetest.Refused(t, p.c, apart("s"), "55000")
-	p.expectGaps("")
+	p.expectInexact("")
 	p.s.CheckReplay(t)
 }
 

@@ -178,5 +178,5 @@ func TestATierWithoutItsCheckpointKeepsItsRows(t *testing.T) {
 	_, c := fixture.StartAt(t, s.Data, now)
 	wantSame(t, c, "TABLE s_1s", tierOracle("ever", "1 s", "k"))
 	wantSame(t, c, "TABLE s_1h", tierOracle("ever", "1 h", "k / 2"))
-	nodetest.Eventually(t, c, "SELECT state, warning LIKE '%gap: %' FROM miracledb_views WHERE name = 's_1s'", "live|t")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM miracledb_views WHERE state <> 'live'", "0")
 }
