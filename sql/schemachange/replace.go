@@ -54,6 +54,13 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.keepsTotals(old, rel); err != nil {
 		return err
 	}
+	rel.Discards, rel.DiscardsExpired = old.Discards, d.acceptsLoss(old)
+	if rel.DiscardsExpired {
+		rel.Discards++
+	}
+	if rel.SameRows(old) {
+		rel.Unfilled, rel.DiscardsExpired = old.Unfilled, rel.DiscardsExpired || old.DiscardsExpired
+	}
 	if sameID {
 		rel.ID, rel.Key = old.ID, old.Key
 		if !d.s.isCommitted(old) {

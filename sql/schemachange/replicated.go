@@ -68,7 +68,7 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 	if err != nil {
 		return err
 	}
-	if held.Value.View(old.ID).Broken != nil {
+	if held.Value.View(old.ID).IsStopped() {
 		rel.Generation = old.Generation + 1
 	}
 	return held.Release()

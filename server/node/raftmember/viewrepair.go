@@ -3,6 +3,7 @@ package raftmember
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -119,7 +120,7 @@ func (r *raftMember) findStopped(ctx context.Context, at log.Position) (stoppedA
 	for _, rel := range held.Value.Catalog.Relations() {
 		switch {
 		case rel.Kind != catalog.MaterializedView:
-		case held.Value.View(rel.ID).Broken != nil:
+		case held.Value.View(rel.ID).IsStopped():
 			found.Stopped[rel.ID] = rel.Version
 			if held.Value.View(rel.ID).HasPast {
 				found.withPast = append(found.withPast, rel.ID)
@@ -134,7 +135,7 @@ func (r *raftMember) findStopped(ctx context.Context, at log.Position) (stoppedA
 // watchViews takes the steps above until ctx ends.
 func (r *raftMember) watchViews(ctx context.Context) error {
 	pauses := clock.Backoff{First: compareViewsEvery, Longest: longestReplacementPause}
-	isBroken := func(s version.Status) bool { return s.Broken != nil }
+	isBroken := func(s version.Status) bool { return s.Broken != nil && !errors.Is(s.Broken, version.ErrInexact) }
 	var nextCheck time.Time
 	for isWatching := false; clock.Sleep(ctx, compareViewsEvery); {
 		isWatching = r.repair.hasStopped.Swap(false) || isWatching
