@@ -43,7 +43,7 @@ const (
 )
 
 // start marks the view as running, once its circuit has been computed from the inputs or loaded from a checkpoint.
-func (v *view) start() { v.phase = running }
+func (v *view) start() { v.phase, v.hasRun = running, true }
 
 // stop ends the maintenance of the view.
 func (v *view) stop(cause error) { v.phase, v.stopCause = stopped, cause }

@@ -92,7 +92,7 @@ func (k *Task) savePause(t *Step, b *viewstore.Batch) error {
 	if !v.needsPause() {
 		return nil
 	}
-	p := viewstore.Pause{After: t.From, IsNew: v.fillReason == created, Waits: t.beginsWait}
+	p := viewstore.Pause{After: t.From, IsNew: v.fillReason == created && !v.hasRun, Waits: t.beginsWait}
 	if k.pause != nil {
 		p = *k.pause
 		p.Waits = v.stopCause == nil && (p.Waits || t.beginsWait && k.o.Replicated)

@@ -1,7 +1,6 @@
 package view
 
 import (
-	"cmp"
 	"errors"
 	"maps"
 	"slices"
@@ -119,7 +118,12 @@ func (k *Task) IsTimed() bool {
 }
 
 // findBreak returns the reason of the view's own why it does not follow its query, or nil.
-func (k *Task) findBreak() error { return cmp.Or(k.v.stopCause, k.findLoss()) }
+func (k *Task) findBreak() error {
+	if k.v.stopCause != nil {
+		return k.v.stopCause
+	}
+	return k.findLoss()
+}
 
 func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 	v := k.v
@@ -148,8 +152,8 @@ func (k *Task) describeOutcome(t *Step) (*Outcome, error) {
 			}
 		}
 	}
-	if v.phase == resuming {
-		o.Broken = cmp.Or(o.Broken, error(errResuming))
+	if v.phase == resuming && o.Broken == nil {
+		o.Broken = errResuming
 	}
 	// A session that accepts stale rows may read a view that is not maintained if its rows may exist nowhere else, or if it is merely out of date because of an
 	// input whose rows are readable too.

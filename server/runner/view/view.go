@@ -33,6 +33,8 @@ type view struct {
 	compiledIn   *catalog.Snapshot
 	phase        lifePhase
 	role         role
+	// hasRun is set once the circuit has had its state, and stays set after a stop.
+	hasRun bool
 	// fillReason is the reason why the circuit had to be computed from all input rows. keptStoredRows is set if that computation kept stored
 	// rows instead of computing them again.
 	fillReason     fillReason
