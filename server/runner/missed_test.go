@@ -128,7 +128,7 @@ func TestGroupsOutliveDamagedState(t *testing.T) {
 			s = nodetest.StartWith(t, config)
 			c = latest(t, s)
 			addEvents(t, c, 31, 60)
-			nodetest.Eventually(t, c, twinsDiffer, "")
+			_, _ = nodetest.TextErr(t.Context(), c, "TABLE v") // This waits for the step that meets the damage, after which reads fail for a moment.
 			wantTwins(t, c)
 			if _, health := fixture.Ask(s.HTTP, "GET", "/v1/health", ""); !strings.Contains(health, "is damaged") {
 				t.Errorf("no alarm in %s", health)
