@@ -50,6 +50,10 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	if err := d.s.restartEverywhere(ctx, old, rel); err != nil {
 		return err
 	}
+	rel.Discards, rel.DiscardsExpired = old.Discards, d.acceptsLoss(old)
+	if rel.DiscardsExpired {
+		rel.Discards++
+	}
 	if notExtended != nil {
 		return d.reshape(old, rel)
 	}
@@ -59,6 +63,9 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 	}
 	if err := d.keepsTotals(old, rel); err != nil {
 		return err
+	}
+	if rel.SameRows(old) {
+		rel.Unfilled, rel.DiscardsExpired = old.Unfilled, rel.DiscardsExpired || old.DiscardsExpired
 	}
 	if sameID {
 		rel.ID, rel.InheritedOID, rel.Key = old.ID, old.InheritedOID, old.Key

@@ -182,6 +182,6 @@ func (s *Changer) keepReprocessed(next *catalog.Relation) {
 		}
 	}
 	if s.isReprocessed(next) {
-		next.KeepsRows, next.KeptForReaders = false, false
+		next.KeepsRows, next.KeptForReaders, next.Unfilled = false, false, nil
 	}
 }
