@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -38,7 +39,9 @@ func (s *Store) ChangeRoles(ctx context.Context, decide func(*Snapshot) ([]RoleC
 		if undo.written, err = now.changeRoles(changes, end); err != nil {
 			return nil, err
 		}
-		return undo.written, now.moveACLs(undo.written, now.successors(changes))
+		successors := now.successors(changes)
+		now.removeSavedQueries(undo.written, p, successors)
+		return undo.written, now.moveACLs(undo.written, successors)
 	})
 	if err != nil { // A canceled call may return while decide still runs, so undo must not be read.
 		return RoleUndo{}, err
@@ -100,6 +103,21 @@ func (s *Snapshot) successors(changes []RoleChange) map[Principal]Principal {
 	return next
 }
 
+// removeSavedQueries adds the removal of the saved queries of dropped roles to set.
+func (s *Snapshot) removeSavedQueries(set map[string][]byte, p *log.Properties, successors map[Principal]Principal) {
+	for principal, next := range successors {
+		if next != "" {
+			continue
+		}
+		prefix := SavedQueryPrefix(s.Role(strings.TrimPrefix(string(principal), "User:")).StorageKey())
+		for name := range p.Values {
+			if strings.HasPrefix(name, prefix) {
+				set[name] = nil
+			}
+		}
+	}
+}
+
 // changeRoles returns the properties that change. Drops are applied first, so that a rename finds the old role in gone by its OID.
 func (s *Snapshot) changeRoles(changes []RoleChange, end log.Position) (map[string][]byte, error) {
 	set := map[string][]byte{}
@@ -130,14 +148,16 @@ func (s *Snapshot) changeRoles(changes []RoleChange, end log.Position) (map[stri
 		if c.Role.OID == 0 {
 			stored = s.Role(c.Name)
 		}
-		c.Role = c.Role.dated(stored, end)
+		named := *c.Role
+		named.Name = c.Name
+		c.Role = named.dated(stored, end)
 		if err := s.setRole(set, c, gone[c.Role.OID]); err != nil {
 			return nil, err
 		}
 		delete(gone, c.Role.OID)
 		changed[c.Name] = true
 	}
-	return set, s.forget(set, gone, changed)
+	return set, s.forget(set, gone, changed, end)
 }
 
 // setRole adds a role's properties to set. If the role is being renamed, renamed is the role under its old name.
@@ -154,6 +174,14 @@ func (s *Snapshot) setRole(set map[string][]byte, c RoleChange, renamed *Role) e
 	}
 	if r.OID == 0 {
 		r.OID = old.OID
+	}
+	switch stored := s.RoleByOID(r.OID); {
+	case stored == nil:
+		r.Key = newStorageKey(c.Name, r.OID)
+	case stored.Name != c.Name:
+		r.Key = stored.StorageKey()
+	default:
+		r.Key = stored.Key
 	}
 	if r.OID == BootstrapOID && !r.Superuser {
 		return errs.SQL(codes.FeatureNotSupported, "the bootstrap role %s must have the SUPERUSER attribute", c.Name)
@@ -197,14 +225,14 @@ func (s *Snapshot) setPassword(set map[string][]byte, name string, password Pass
 }
 
 // forget removes the memberships in dropped roles (gone) from the other roles. It skips the roles in changed, whose records are set already.
-func (s *Snapshot) forget(set map[string][]byte, gone map[uint32]*Role, changed map[string]bool) error {
+func (s *Snapshot) forget(set map[string][]byte, gone map[uint32]*Role, changed map[string]bool, end log.Position) error {
 	in := func(m Membership) bool { return gone[m.Role] != nil }
 	for name, r := range s.roles.byName {
 		if gone[r.OID] != nil || changed[name] || !slices.ContainsFunc(r.MemberOf, in) {
 			continue
 		}
 		left := roleRecord{Role: *r.Clone(), PasswordMechanisms: r.mechanisms}
-		left.MemberOf = slices.DeleteFunc(left.MemberOf, in)
+		left.MemberOf, left.Changed = slices.DeleteFunc(left.MemberOf, in), end
 		if err := left.set(set, name); err != nil {
 			return err
 		}

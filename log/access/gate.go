@@ -1,6 +1,7 @@
 package access
 
 import (
+	"context"
 	"net"
 	"net/netip"
 	"sync/atomic"
@@ -20,6 +21,8 @@ type Gate struct {
 	Secure bool
 	// Audit is called for every event and must not block. It may be nil.
 	Audit func(Event)
+	// AwaitRoles waits until the Store has the changes that another node has acknowledged. It may be nil.
+	AwaitRoles func(context.Context)
 
 	limiter  limiter
 	failures failures
@@ -36,6 +39,13 @@ func NewGate(s *Store, trusted []netip.Prefix) *Gate {
 	g.failures.init()
 	g.proofs.init()
 	return g
+}
+
+// CatchUp must precede the check of a login, so that a follower neither admits a disabled role nor refuses a new one.
+func (g *Gate) CatchUp(ctx context.Context) {
+	if g.AwaitRoles != nil {
+		g.AwaitRoles(ctx)
+	}
 }
 
 // Visit is an attempt to authenticate.

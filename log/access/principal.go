@@ -28,6 +28,19 @@ func RoleOf(ctx context.Context) string {
 	return name
 }
 
+type storageKey struct{}
+
+// WithStorageKey returns a context that carries the StorageKey of the role that a request was authenticated as.
+func WithStorageKey(ctx context.Context, role *Role) context.Context {
+	return context.WithValue(ctx, storageKey{}, role.StorageKey())
+}
+
+// StorageKeyOf returns what WithStorageKey has said, or "".
+func StorageKeyOf(ctx context.Context) string {
+	key, _ := ctx.Value(storageKey{}).(string)
+	return key
+}
+
 // Client is where a request comes from.
 type Client struct {
 	// Address has the port 0 when a proxy has named it.

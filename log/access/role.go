@@ -1,9 +1,12 @@
 package access
 
 import (
+	"cmp"
+	"fmt"
 	"hash/fnv"
 	"maps"
 	"math/rand/v2"
+	"net/url"
 	"slices"
 	"time"
 
@@ -56,6 +59,10 @@ type Role struct {
 	Deletions int `json:"deletions,omitempty"`
 	// Since is the end of the log when the role was created, or last gained INHERIT or BYPASSRLS. The Store sets it.
 	Since log.Position `json:"since,omitzero"`
+	// Changed is the end of the log when its name, its memberships or INHERIT last changed. A query may test each of them. The Store sets it.
+	Changed log.Position `json:"changed,omitzero"`
+	// Key is the result of StorageKey, unless that is the name. The Store sets it.
+	Key string `json:"key,omitempty"`
 
 	mechanisms []Mechanism // roleRecord.PasswordMechanisms
 	rate       *float64    // its StatementsPerSecond, or nil
@@ -80,10 +87,19 @@ func (r *Role) Clone() *Role {
 	return &c
 }
 
+// StorageKey identifies the role in what is kept for it, such as its saved queries. It outlasts a rename, and no later role has it. Earlier
+// releases kept such data by name, so the key of their roles is the name that those had at the upgrade.
+func (r *Role) StorageKey() string { return cmp.Or(r.Key, r.Name) }
+
+func newStorageKey(name string, oid uint32) string { return fmt.Sprintf("%s#%d", name, oid) }
+
+// SavedQueryPrefix is the beginning of the names of the properties that hold the saved queries of a StorageKey.
+func SavedQueryPrefix(key string) string { return "query/" + url.PathEscape(key) + "/" }
+
 // dated returns a copy of r in which all that it has gained over its stored version old, which may be nil, begins at a Position.
 func (r *Role) dated(old *Role, at log.Position) *Role {
 	c := r.Clone()
-	c.Since = at
+	c.Since, c.Changed = at, log.Position{}
 	for i := range c.MemberOf {
 		c.MemberOf[i].Since = at
 	}
@@ -92,6 +108,11 @@ func (r *Role) dated(old *Role, at log.Position) *Role {
 	}
 	if hasGained := r.Inherit && !old.Inherit || r.BypassRLS && !old.BypassRLS; !hasGained {
 		c.Since = old.Since
+	}
+	c.Changed = old.Changed
+	sameRole := func(a, b Membership) bool { return a.Role == b.Role && a.Admin == b.Admin }
+	if r.Name != old.Name || r.Inherit != old.Inherit || !slices.EqualFunc(r.MemberOf, old.MemberOf, sameRole) {
+		c.Changed = at
 	}
 	for _, was := range old.MemberOf {
 		if i := slices.IndexFunc(c.MemberOf, func(m Membership) bool { return m.Role == was.Role }); i >= 0 {

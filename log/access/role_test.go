@@ -47,7 +47,7 @@ func TestRoles(t *testing.T) {
 		t.Fatalf("%+v", got)
 	}
 	plain := got.Clone()
-	plain.OID, plain.Password, plain.mechanisms = 0, nil, nil
+	plain.OID, plain.Key, plain.Password, plain.mechanisms = 0, "", nil, nil
 	if !reflect.DeepEqual(plain, ann) {
 		t.Errorf("%+v, want %+v", plain, ann)
 	}
@@ -60,7 +60,7 @@ func TestRoles(t *testing.T) {
 	// A new name keeps OID, password and members.
 	renamed := got.Clone()
 	changeRoles(t, s, RoleChange{Name: "ann"}, RoleChange{Name: "anna", Role: renamed})
-	if now := s.Current().Role("anna"); s.Current().Role("ann") != nil || now.OID != got.OID || now.Password == nil {
+	if now := s.Current().Role("anna"); s.Current().Role("ann") != nil || now.OID != got.OID || now.Password == nil || now.StorageKey() != got.StorageKey() {
 		t.Errorf("renamed: %+v", now)
 	}
 	if _, err := authenticate(t, s.Current(), ScramSHA512, "anna", "secret"); err != nil {

@@ -175,6 +175,7 @@ func (s *Snapshot) alterCredential(set map[string][]byte, c CredentialChange, re
 		}
 		old = NewRole(c.User)
 		old.OID, old.Since = s.roles.newOID(), end
+		old.Key = newStorageKey(old.Name, old.OID)
 	}
 	r := roleRecord{Role: *old.Clone(), PasswordMechanisms: old.mechanisms}
 	// others are the mechanisms of the user's newest password that this change does not touch.
