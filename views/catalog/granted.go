@@ -78,9 +78,10 @@ func (c *Catalog) dateAccess(old, s *Snapshot, r *Record, at log.Position) {
 		if before.ID != 0 && before.Schema != rel.Schema {
 			rel.noteMove(committed.namespaces[nameIn(before.Database, before.Schema, "")], at)
 		}
-		if earlier := c.mu.topics[rel.Topic].declared; before.ID == 0 && earlier != nil && rel.IsTableOrStream() && rel.isNarrowerThan(earlier) {
+		if before.ID == 0 && rel.IsTableOrStream() && rel.isNarrowerThan(c.mu.topics[rel.Topic].declared) {
 			rel.NarrowedAt = at
 		}
+		rel.noteFormerSources(committed, before, at)
 		if rel.FilteredSince == at || rel.Kind == View && before.ID != 0 && before.key() != rel.key() {
 			s.refiltered = at
 		}
@@ -127,8 +128,12 @@ func (r *Relation) filtersAlike(before *Relation) bool {
 	return !before.Enabled || reflect.DeepEqual(r.Security, before.Security)
 }
 
-// isNarrowerThan reports whether the records of an earlier declaration over r's topic may have fields for which r has no column.
+// isNarrowerThan reports whether the records that the topic of a new relation has may have fields for which it has no column. earlier is the
+// topic's last declaration, or nil. Nothing is known of the records of a topic that has had none.
 func (r *Relation) isNarrowerThan(earlier *Relation) bool {
+	if earlier == nil {
+		return r.OverExternalTopic || r.Starts != nil && !r.CreatedTopic
+	}
 	return !earlier.NarrowedAt.IsZero() || slices.ContainsFunc(earlier.Columns, func(c Column) bool { return !c.Hidden && r.ColumnIndex(c.Name) < 0 })
 }
 

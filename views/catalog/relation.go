@@ -229,6 +229,8 @@ type Relation struct {
 	// CreatedTopic is set for a table or stream whose topic was created for it, or for a relation that it replaces. Releases up to
 	// 0.20270105 do not record it.
 	CreatedTopic bool `json:"created_topic,omitempty"`
+	// OverExternalTopic is set for a table or stream that was declared over a topic which an external Kafka cluster had already.
+	OverExternalTopic bool `json:"over_external_topic,omitempty"`
 	// Partitions is the number of the topic's partitions as of this definition.
 	Partitions int32 `json:"-"`
 	// CanonicalKeys, unless it is 0, is a number of partitions. A table then rejects a record whose key is not the canonical one, or that
@@ -269,6 +271,15 @@ type Relation struct {
 	KeptForReaders bool `json:"kept_for_readers,omitempty"`
 	// TimeZone is the zone in which a materialized view computes. Empty means UTC.
 	TimeZone string `json:"time_zone,omitempty"`
+	// FixesZone and FixesDateOrder say that the query of a materialized view depends on that setting, so a replacement must keep it even
+	// if it is the default, for which the view has no option.
+	FixesZone      bool `json:"fixes_zone,omitempty"`
+	FixesDateOrder bool `json:"fixes_date_order,omitempty"`
+	// RefusesGoSyntax is set for a view whose regular expressions must have PostgreSQL's syntax. Releases up to 0.20270105 do not set it.
+	RefusesGoSyntax bool `json:"refuses_go_syntax,omitempty"`
+	// FormerSources are the topics that earlier definitions of a materialized view have read, each with the Position at which the last of
+	// those definitions ended. The view's past has rows of them. A Catalog sets it.
+	FormerSources map[log.TopicID]log.Position `json:"-"`
 	// Generation counts the events that require the rows to be computed again although Query is the same: repairs, and changes elsewhere,
 	// such as the rename of an enum label that the view shows as text.
 	Generation uint64 `json:"generation,omitempty"`

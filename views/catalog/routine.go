@@ -65,6 +65,8 @@ type RoutineNotes struct {
 	Leakproof bool    `json:"leakproof,omitempty"`
 	Cost      float64 `json:"cost,omitempty"`
 	Rows      float64 `json:"rows,omitempty"`
+	// RefusesGoSyntax makes a regular expression without PostgreSQL's syntax an error. Releases up to 0.20270105 do not set it.
+	RefusesGoSyntax bool `json:"refuses_go_syntax,omitempty"`
 }
 
 // Fold is how an aggregate is computed. Step, Final and Combine are the names of functions as a stored text has them.

@@ -97,3 +97,18 @@ func (c *Catalog) listSent() map[string][]Copy {
 	maps.DeleteFunc(sent, func(_ string, targets []Copy) bool { return len(targets) == 0 })
 	return sent
 }
+
+// noteFormerSources sets FormerSources in a definition that takes the place of before, which is empty for a new relation.
+func (r *Relation) noteFormerSources(committed *Snapshot, before *Relation, at log.Position) {
+	r.FormerSources = before.FormerSources
+	was, ok := committed.ByID(before.ID)
+	if !ok || r.Kind != MaterializedView {
+		return
+	}
+	r.FormerSources = maps.Collect(maps.All(before.FormerSources))
+	for _, source := range committed.WithSources(was) {
+		if !source.Topic.IsZero() {
+			r.FormerSources[source.Topic] = at
+		}
+	}
+}
