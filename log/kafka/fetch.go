@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"math"
+	"slices"
 	"syscall"
 	"time"
 
@@ -195,18 +196,23 @@ func (f *fetchCall) read(ctx context.Context) {
 	f.frame.releaseFetch()
 	next := 0
 	for i := range f.request.Topics {
-		revoked := false
-		for j := range f.request.Topics[i].Partitions {
-			p := &f.partitions[next]
-			next++
-			if j == 0 { // One check covers all partitions of the topic.
-				revoked = f.server.isAccessRevoked(f.frame, p.partition.Topic)
+		wanted := f.request.Topics[i].Partitions
+		results := f.partitions[next : next+len(wanted)]
+		next += len(wanted)
+		room := f.maxBytes() - f.bytes
+		for j := range results {
+			if p := &results[j]; p.known {
+				f.readOne(ctx, p, &wanted[j], room)
+				room -= p.size()
 			}
+		}
+		// The check follows the read, so that no record that was written after a REVOKE is among the results.
+		known := slices.IndexFunc(results, func(p partitionResult) bool { return p.known })
+		revoked := known >= 0 && f.server.isAccessRevoked(f.frame, results[known].partition.Topic)
+		for j := range results {
+			p := &results[j]
 			if revoked {
 				*p = partitionResult{part: part{partition: p.partition}, meter: p.meter, name: p.name, code: kerr.TopicAuthorizationFailed.Code}
-			}
-			if p.known {
-				f.readOne(ctx, p, &f.request.Topics[i].Partitions[j], f.maxBytes()-f.bytes)
 			}
 			f.bytes += p.size()
 			f.urgent = f.urgent || p.code != 0 || p.diverging != nil

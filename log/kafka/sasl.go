@@ -100,14 +100,8 @@ func (s *Server) isUserRemoved(role *access.Role) bool {
 	return role != nil && !role.SameUser(s.access.Current().Role(role.Name))
 }
 
-// recheckAfter is how long a fetch may have waited before its privileges are checked again.
-const recheckAfter = time.Second
-
-// isAccessRevoked reports whether a fetch that has waited has lost its privilege on a topic meanwhile.
+// isAccessRevoked reports whether a fetch has lost its privilege on a topic since it began.
 func (s *Server) isAccessRevoked(r *request, id log.TopicID) bool {
-	if (clock.System{}).Now().Sub(r.began) < recheckAfter {
-		return false
-	}
 	topic, ok := s.log.TopicByID(id)
 	return ok && (s.isUserRemoved(r.role) || !s.mayTopic(r, topic.Name))
 }
@@ -139,6 +133,7 @@ func (s *Server) beginSASLHandshake(ctx context.Context, r *request) (finisher, 
 		}
 		i := &r.conn.identity
 		again := i.bySASL != "" // The client authenticates again (KIP-368).
+		s.logins.CatchUp(ctx)
 		exchange, err := s.access.Current().Begin(access.Mechanism(q.Mechanism))
 		switch {
 		case i.mechanism != "", again && s.options.SessionLifetime == 0:
