@@ -63,7 +63,7 @@ func (s *diskMonitor) refresh() {
 	var e *errs.Error
 	if free < reserve {
 		e = errs.New(errs.Unavailable, "the disk is full: %v are free, and %v are reserved for the stores", free, reserve).
-			WithHint("Free space on the volume of the data directory, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")
+			WithHint("Free space on the volume of the data directory, DROP a table, TRUNCATE one that has keep_topic = false, or shorten a retention; no restart is needed.")
 		e.State = codes.DiskFull
 	}
 	if before := s.fullErr.Swap(e); (before == nil) != (e == nil) && s.changed != nil {

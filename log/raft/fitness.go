@@ -209,7 +209,7 @@ func (c *core) shortage(freesSpace bool) error {
 	e := errs.New(errs.Unavailable, "the disk is full on %s, so no majority can write", strings.Join(names, " and "))
 	e.State = codes.DiskFull
 	if reserves {
-		return e.WithHint("Free space there, or DROP or TRUNCATE a table; no restart is needed.")
+		return e.WithHint("Free space there, DROP a table, or TRUNCATE one that has keep_topic = false; no restart is needed.")
 	}
 	return e.WithHint("Free space there, or start the members that are down. Not even a DROP can be written until then.")
 }

@@ -277,7 +277,7 @@ func (d *disk) raiseAlarms(v httpapi.Viewer, raise func(severity, message, hint 
 		raise("error", fmt.Sprintf("the log is damaged in partition %d of topic %q: %v", one.Partition, one.Topic, one.Err), d.Remedy(broker.Remedy))
 	}
 	if d.Room() < 0 {
-		raise("error", "the disk is full: writes are refused", "Free some space, DROP or TRUNCATE a table, or shorten a retention; no restart is needed.")
+		raise("error", "the disk is full: writes are refused", "Free some space, DROP a table, TRUNCATE one that has keep_topic = false, or shorten a retention; no restart is needed.")
 	} else if d.isStalled() {
 		raise("error", "the disk is full: tables and views cannot be stored", "Free some space, DROP a table, or shorten a retention; no restart is needed.")
 	}
