@@ -46,6 +46,8 @@ type Options struct {
 	// BeforeExact is set for a materialized view from before catalog.ExactSemantics. Its deduplicate drops the rows without a time and takes
 	// those without an id for repetitions of each other, and its hashes are not PostgreSQL's.
 	BeforeExact bool
+	// RefusesGoSyntax is that of the materialized view whose stored query is bound.
+	RefusesGoSyntax bool
 	// Literals reads literals by a session's settings; nil: they are read when the statement runs.
 	Literals *Literals
 	// Unlocked ignores FOR UPDATE and its kin, as a materialized view does.

@@ -111,9 +111,24 @@ func (a *analyzer) isNewSQL() bool {
 	return !a.stored() && (!inRoutine || a.o.newBody)
 }
 
-// refusingGoSyntax is expr.RefusingGoSyntax for new SQL.
+// refusesGoSyntax is false for a text that an earlier release may have stored, whose patterns keep their results.
+func (a *analyzer) refusesGoSyntax() bool {
+	switch {
+	case a.isNewSQL():
+		return true
+	case len(a.guarding) > 0:
+		return false
+	case a.view != nil:
+		return a.view.RefusesGoSyntax
+	case a.o.Variables != nil:
+		return a.o.Variables.RefusesGoSyntax
+	}
+	return a.o.RefusesGoSyntax
+}
+
+// refusingGoSyntax is expr.RefusingGoSyntax where refusesGoSyntax holds.
 func (a *analyzer) refusingGoSyntax(f *expr.Func, args []expr.Expr) (*expr.Func, error) {
-	if !a.isNewSQL() {
+	if !a.refusesGoSyntax() {
 		return f, nil
 	}
 	return expr.RefusingGoSyntax(f, args)

@@ -408,15 +408,15 @@ func targetLocation(sel *pg.SelectStmt, i int) int32 {
 // notAssigned refuses a value for a generated column, and in SET also for an identity column that is GENERATED ALWAYS.
 func notAssigned(c *catalog.Column, in place) error {
 	if c.Identity == always && in == inSet {
-		return errs.SQL(generatedAlways, "column %q can only be updated to DEFAULT", c.Name).
+		return errs.SQL(GeneratedAlways, "column %q can only be updated to DEFAULT", c.Name).
 			WithDetail("Column %q is an identity column defined as GENERATED ALWAYS.", c.Name)
 	}
 	if c.Generated == "" {
 		return nil
 	}
-	e := errs.SQL(generatedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name)
+	e := errs.SQL(GeneratedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name)
 	if in == inSet {
-		e = errs.SQL(generatedAlways, "column %q can only be updated to DEFAULT", c.Name)
+		e = errs.SQL(GeneratedAlways, "column %q can only be updated to DEFAULT", c.Name)
 	}
 	return e.WithDetail("Column %q is a generated column.", c.Name)
 }
@@ -424,8 +424,9 @@ func notAssigned(c *catalog.Column, in place) error {
 // always is catalog.Column.Identity for GENERATED ALWAYS AS IDENTITY.
 const always = "a"
 
-// generatedAlways is the SQLSTATE of a value for such a column (ERRCODE_GENERATED_ALWAYS).
-const generatedAlways = "428C9"
+// GeneratedAlways is the SQLSTATE of a value for such a column (ERRCODE_GENERATED_ALWAYS).
+// GeneratedAlways is the SQLSTATE of a value for a column that only the server fills.
+const GeneratedAlways = "428C9"
 
 // notGiven refuses a value of an INSERT for a column that only its sequence fills, unless it is DEFAULT.
 func notGiven(c *catalog.Column, value *pg.Node, o pg.OverridingKind) error {
@@ -433,7 +434,7 @@ func notGiven(c *catalog.Column, value *pg.Node, o pg.OverridingKind) error {
 	if c.Identity != always || value.GetSetToDefault() != nil || overrides {
 		return nil
 	}
-	return errs.SQL(generatedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name).
+	return errs.SQL(GeneratedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name).
 		WithDetail("Column %q is an identity column defined as GENERATED ALWAYS.", c.Name).
 		WithHint("Use OVERRIDING SYSTEM VALUE to override.")
 }

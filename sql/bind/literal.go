@@ -19,7 +19,12 @@ type Literals struct {
 	// Used is set when a plan has such a value, and so holds for these settings only. Timed is set when a definition has a literal such as
 	// 'today', so that its plan holds for one transaction.
 	Used, Timed bool
+	// Read has the time zone and the order of dates if a literal of a definition would have another value under another one.
+	Read expr.SettingSet
 }
+
+// unusualZone has an offset that no session is likely to have.
+var unusualZone = time.FixedZone("", 7*60)
 
 // defaultLiterals reads an expression that is computed without a session.
 func defaultLiterals() *Literals { return &Literals{Session: expr.InZone(nil)} }
@@ -54,6 +59,20 @@ func (a *analyzer) sessionLiteral(text row.Value, to row.Type, loc int32) (v row
 	l.Used = true
 	if a.spelled != nil {
 		a.spelled[loc] = string(row.Format{Location: l.Session.Location}.AppendText(nil, to, v))
+		differsIn := func(other expr.Ctx) bool {
+			w, err := cast(&other, text)
+			return err != nil || v.Text(to) != w.Text(to)
+		}
+		elsewhere, reordered := *l.Session, *l.Session
+		elsewhere.Location = unusualZone
+		if differsIn(elsewhere) {
+			l.Read |= expr.TimeZone
+		}
+		for _, reordered.Dates = range []row.DateOrder{row.MonthDayYear, row.DayMonthYear, row.YearMonthDay} {
+			if differsIn(reordered) {
+				l.Read |= expr.DateOrder
+			}
+		}
 	}
 	return v, true, nil
 }

@@ -324,6 +324,7 @@ func CheckLanguage(name string, o Options) error {
 // do checks DO, which calls a procedure that is not stored.
 func (a *analyzer) do(n *pg.DoStmt) (plan.Statement, error) {
 	r := &catalog.Routine{Name: "inline_code_block", Kind: catalog.Procedure, Language: "plpgsql", Result: row.Void, Volatility: "volatile"}
+	r.RefusesGoSyntax = true
 	for _, option := range n.Args {
 		if text, _ := parse.DefText(option.GetDefElem()); option.GetDefElem().Defname == "as" {
 			r.Body = text

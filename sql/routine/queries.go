@@ -275,7 +275,7 @@ func (f *frame) bindQuery(q *plpgsql.Query, prefix string) (c *compiled, args []
 		return nil, nil, errs.SQL(codes.InvalidCursorDefinition, "cannot open multi-query plan as cursor")
 	}
 	for i := 0; i < len(list) && err == nil; i++ {
-		if c, err = f.prepare(list[i], &Variables{types: types}); err == nil && i < len(list)-1 {
+		if c, err = f.prepare(list[i], &Variables{types: types, RefusesGoSyntax: f.fn.Def.RefusesGoSyntax}); err == nil && i < len(list)-1 {
 			_, err = f.run(c, args, notInterleaved, func(row.Row) error { return nil })
 		}
 	}

@@ -35,6 +35,8 @@ type Variables struct {
 	Into bool
 	// Owner is the role that owns the routine.
 	Owner uint32
+	// RefusesGoSyntax is that of the routine.
+	RefusesGoSyntax bool
 	// names and declared are nil for dynamic SQL, which has only $1 and so on.
 	names    *plpgsql.Names
 	declared []*plpgsql.Var
@@ -48,6 +50,7 @@ type Variables struct {
 // Variables returns what a statement of the body sees of the parameters.
 func (fn *Function) Variables(p *plpgsql.Program, q *plpgsql.SQL) *Variables {
 	v := &Variables{Conflict: p.Conflict, Collation: fn.Collation, Resolved: fn.Def.StandardBody != "", Owner: fn.Def.OwnerID(), Into: q.Into, names: q.Names, declared: p.Vars}
+	v.RefusesGoSyntax = fn.Def.RefusesGoSyntax
 	for _, t := range fn.Params {
 		v.types = append(v.types, t.Type)
 	}

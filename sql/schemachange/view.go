@@ -71,6 +71,7 @@ func ViewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error)
 		Unlocked:          true,
 		GuardsComparisons: rel.GuardsComparisons,
 		BeforeExact:       rel.Semantics < catalog.ExactSemantics,
+		RefusesGoSyntax:   rel.RefusesGoSyntax,
 	})
 	if err != nil {
 		return nil, err

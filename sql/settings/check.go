@@ -21,6 +21,7 @@ var checks = map[string]func(value string) (string, error){
 	"standard_conforming_strings": obeysOnly("on", "Strings take backslashes only as E'...'."),
 	"array_nulls":                 obeysOnly("on", "NULL without quotes is always a null element of an array."),
 	"transform_null_equals":       obeysOnly("off", "Write IS NULL instead of = NULL."),
+	"quote_all_identifiers":       obeysOnly("off", "A name is quoted only where it needs quotes."),
 	"timezone_abbreviations":      obeysOnly("Default", "Abbreviations of time zones always have their default meaning."),
 	"exit_on_error":               obeysOnly("off", "An error never ends the session."),
 	"lc_monetary":                 plainLocale(),

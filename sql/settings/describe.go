@@ -34,6 +34,7 @@ var descriptions = map[string]string{
 	"temp_file_limit":                     "The disk space that one statement may spill to. -1 means no limit of its own.",
 	"temp_tablespaces":                    "Only pg_default is supported.",
 	"TimeZone":                            "The zone in which timestamps with time zone are printed, and read when they name none.",
+	"quote_all_identifiers":               "Always off: a name is quoted only where it needs quotes.",
 	"timezone_abbreviations":              "Only Default is supported.",
 	"transaction_isolation":               "The isolation level of the open transaction.",
 	"transaction_read_only":               "Whether the open transaction refuses writes.",

@@ -40,17 +40,14 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		})
 	}
 	for i := range rel.Columns {
-		c := &rel.Columns[i]
-		if c.Domain == nil {
+		if rel.Columns[i].Domain == nil {
 			continue
 		}
-		holds, local, err := bind.DomainCheck(c.Domain, c.Type, rel.Enums)
+		ofDomain, err := domainChecks(rel, i)
 		if err != nil {
 			return nil, err
 		}
-		check := newCheck(expr.ForDefinition(rel), c.Domain.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[i]) })
-		check.Domain = true
-		cs = append(cs, check)
+		cs = append(cs, ofDomain...)
 	}
 	cs = append(cs, encryptedChecks(rel)...)
 	if len(rel.Exprs) == 0 {
@@ -61,6 +58,29 @@ func Checks(rel *catalog.Relation) ([]ingest.Check, error) {
 		return nil, err
 	}
 	return append(cs, ingest.Check{Holds: func(r row.Row) (bool, error) { return true, TryIndexes(rel, p, r) }}), nil
+}
+
+// domainChecks compiles the constraints of a column's domain. Each is a Check of its own, because each has the settings of its own session.
+func domainChecks(rel *catalog.Relation, column int) (cs []ingest.Check, _ error) {
+	c := &rel.Columns[column]
+	for i := range max(len(c.Domain.Checks), 1) {
+		part, stored := *c.Domain, catalog.Check{}
+		if len(part.Checks) > 0 {
+			part.Checks, stored = part.Checks[i:i+1], part.Checks[i]
+		}
+		holds, local, err := bind.DomainCheck(&part, c.Type, rel.Enums)
+		if err != nil {
+			return nil, err
+		}
+		defining, err := contextOf(rel, stored)
+		if err != nil {
+			return nil, err
+		}
+		check := newCheck(defining, part.Name, local, func(ectx *expr.Ctx, r row.Row) (bool, error) { return true, holds(ectx, r[column]) })
+		check.Domain = true
+		cs = append(cs, check)
+	}
+	return cs, nil
 }
 
 // TryIndexes fails if an index cannot compute its condition for a row, or the keys of a row that meets the condition. For a table from an

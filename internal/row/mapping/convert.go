@@ -14,7 +14,7 @@ import (
 
 // format lets records keep the names that an enum's labels had when they were written.
 func (m *Mapper) format() row.Format {
-	return row.Format{Former: true, Released: m.released, Growth: &m.growth}
+	return row.Format{Location: m.session.Location, Dates: m.session.Dates, Style: m.session.Style, Former: true, Released: m.released, Growth: &m.growth}
 }
 
 // convert returns a datum as a value of a column. Strings are read as PostgreSQL reads them. Other values are converted only if that loses

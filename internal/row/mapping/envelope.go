@@ -92,7 +92,7 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	stream := len(m.schema.Key) == 0
 	switch {
 	case op == "t":
-		return Record{}, invalid("Debezium's truncate event is not applied: run TRUNCATE here")
+		return Record{}, invalid("%s is not applied: run TRUNCATE here", TruncateEvent)
 	case op == "m":
 		return Record{}, invalid("Debezium's message event has no row")
 	case m.rowID && (op == "u" || op == "d"):
@@ -260,3 +260,6 @@ func (m *Mapper) refuseUnknownEnvelope(s *matched) error {
 	}
 	return nil
 }
+
+// TruncateEvent begins the reason for which such an event is rejected, in earlier releases too.
+const TruncateEvent = "Debezium's truncate event"

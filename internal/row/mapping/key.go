@@ -19,14 +19,21 @@ import (
 type Keys struct {
 	// Mapper compiles the readers of keys that have a schema.
 	*Mapper
-	// Format is the relation's key_format.
+	// Format is the relation's key_format, or auto for ParsedKeys and UndecidedKeys.
 	Format string
-	text   *jsonrow.KeyDecoder
+	// guesses says that a key may be taken for a binary one.
+	guesses bool
+	text    *jsonrow.KeyDecoder
+}
+
+// RecognizesKeys reports whether a value of KeyFormat tells the encoding of each key from its bytes.
+func RecognizesKeys(format string) bool {
+	return format == "" || format == "auto" || format == ParsedKeys || format == UndecidedKeys
 }
 
 // NewKeys returns a reader for s.Key, which must not be empty.
 func NewKeys(s *row.Schema, o Options) *Keys {
-	key, keyOptions := &row.Schema{}, Options{Relation: o.Relation, Released: o.Released}
+	key, keyOptions := &row.Schema{}, Options{Relation: o.Relation, Released: o.Released, Session: o.Session}
 	for n, i := range s.Key {
 		key.Columns, key.Key = append(key.Columns, s.Columns[i]), append(key.Key, n)
 		keyOptions.Columns = append(keyOptions.Columns, nil)
@@ -34,9 +41,12 @@ func NewKeys(s *row.Schema, o Options) *Keys {
 			keyOptions.Columns[n] = o.Columns[i]
 		}
 	}
-	k := &Keys{Mapper: New(key, keyOptions), Format: o.Relation[KeyFormat], text: jsonrow.NewKeyDecoder(s, row.Format{Released: o.Released})}
-	if k.Format == "" {
-		k.Format = "auto"
+	text := o.Session
+	text.Released = o.Released
+	format := o.Relation[KeyFormat]
+	k := &Keys{Mapper: New(key, keyOptions), Format: format, text: jsonrow.NewKeyDecoder(s, text)}
+	if RecognizesKeys(format) {
+		k.Format, k.guesses = "auto", format != ParsedKeys
 	}
 	return k
 }
@@ -96,7 +106,7 @@ func (k *Keys) Decode(key []byte) (values row.Row, guessed bool, err error) {
 
 // Guess reads a key that is not text as Kafka's serializer for the column's type writes it.
 func (k *Keys) Guess(key []byte) (values row.Row, ok bool) {
-	if k.Format != "auto" || utf8.Valid(key) && !bytes.ContainsFunc(key, unicode.IsControl) {
+	if !k.guesses || utf8.Valid(key) && !bytes.ContainsFunc(key, unicode.IsControl) {
 		return nil, false
 	}
 	if k.columns[0].kind == row.KindNumeric { // a long and a double have the same size

@@ -39,6 +39,7 @@ type Mapper struct {
 	lines    lines
 	rowID    bool
 	released bool
+	session  row.Format
 	envelope string
 	defaults row.Row
 	names    map[string]binding
@@ -61,7 +62,7 @@ type Mapper struct {
 // New returns a mapper for rows of s.
 func New(s *row.Schema, o Options) *Mapper {
 	n := len(s.Columns)
-	m := &Mapper{schema: s, rowID: o.RowID, released: o.Released, envelope: o.Relation[Envelope],
+	m := &Mapper{schema: s, rowID: o.RowID, released: o.Released, session: o.Session, envelope: o.Relation[Envelope],
 		metadata: make([]bool, n), columns: make([]column, n), defaults: make(row.Row, n), values: make(row.Row, n)}
 	copy(m.defaults, o.Defaults)
 	if m.envelope == "" {

@@ -31,6 +31,14 @@ const (
 	Partitioner = "partitioner"
 )
 
+// These values of KeyFormat read a key as auto does, and differ in the keys that they refuse.
+const (
+	// ParsedKeys takes no key for a binary one.
+	ParsedKeys = "parsed"
+	// UndecidedKeys is auto for a table that rejects the keys with two readings.
+	UndecidedKeys = "undecided"
+)
+
 // ColumnOptions and RelationOptions list the values of each option. A relation's value of a column option counts for the columns that have none.
 var (
 	ColumnOptions = map[string][]string{
@@ -43,7 +51,7 @@ var (
 	}
 	RelationOptions = map[string][]string{
 		Envelope:    {"auto", "none", "connect", "debezium"},
-		KeyFormat:   {"auto", "none", "string", "binary", "json"},
+		KeyFormat:   {"auto", "none", "string", "binary", "json", ParsedKeys, UndecidedKeys},
 		Partitioner: {"murmur2", "crc32", "fnv1a"},
 	}
 )
@@ -61,6 +69,8 @@ type Options struct {
 	RowID bool
 	// Released selects version 1 of the rules, which reads texts with row.Format.Released.
 	Released bool
+	// Session has the time zone, the order of dates and the style by which texts are read. The records of the log are read without one.
+	Session row.Format
 }
 
 // Applies reports whether a column option can have an effect on values of a type.

@@ -46,6 +46,7 @@ var paramModes = map[pg.FunctionParameterMode]catalog.ParamMode{pg.FunctionParam
 // newRoutine checks the name and the parameters of a routine.
 func (a *checker) newRoutine(kind catalog.RoutineKind, name, params []*pg.Node) (r *catalog.Routine, err error) {
 	r = &catalog.Routine{Database: a.o.Catalog.Within(), Name: parse.LastName(name), Kind: kind, Volatility: "volatile"}
+	r.RefusesGoSyntax = true
 	r.Schema, err = a.creation(parse.RangeVar(parse.Names(name)))
 	for i := 0; i < len(params) && err == nil; i++ {
 		err = a.addParam(r, params[i].GetFunctionParameter())

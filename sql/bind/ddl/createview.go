@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -108,7 +109,12 @@ func (a *checker) createMaterializedView(n *pg.CreateTableAsStmt) (plan.Statemen
 	if rel.Options, err = a.viewOptions(rel, options); err != nil {
 		return nil, err
 	}
+	restore, err := a.readLiteralsAs(rel)
+	if err != nil {
+		return nil, err
+	}
 	q, err := a.viewQuery(rel, n.Query, parse.Names(into.ColNames), "too many column names were specified")
+	restore()
 	if err != nil {
 		return nil, err
 	}
@@ -152,6 +158,7 @@ func (a *checker) viewOptions(view *catalog.Relation, list []*pg.Node) (map[stri
 	options := map[string]string{}
 	if old, exists := a.o.Catalog.Lookup(view.Schema, view.Name); exists && a.st.Replace && old.Kind == view.Kind {
 		options = optionsInForce(old)
+		a.keepDefaultSettings(old, options)
 	}
 	var given []*pg.Node
 	for _, n := range list {
@@ -186,6 +193,37 @@ func optionsInForce(view *catalog.Relation) map[string]string {
 	return options
 }
 
+// keepDefaultSettings adds the default time zone and order of dates to the options of a replacement, if the view old depends on them and the
+// session has others.
+func (a *checker) keepDefaultSettings(old *catalog.Relation, options map[string]string) {
+	different := a.Settings().Differences(expr.Settings{})
+	if old.FixesZone && different.Has(expr.TimeZone) {
+		options[timeZoneOption] = cmp.Or(old.TimeZone, "UTC")
+	}
+	if old.FixesDateOrder && different.Has(expr.DateOrder) {
+		options[catalog.DateOrderOption] = catalog.DateOrders[old.DateOrder()]
+	}
+}
+
+// readLiteralsAs has literals read by the time zone and the order of dates in the options of a materialized view, until restore is called.
+func (a *checker) readLiteralsAs(view *catalog.Relation) (restore func(), err error) {
+	l := a.o.Literals
+	if l == nil {
+		return func() {}, nil
+	}
+	session, own := l.Session, *l.Session
+	if name, ok := view.Options[timeZoneOption]; ok {
+		if own.Location, err = expr.Zone(name); err != nil {
+			return nil, err
+		}
+	}
+	if _, ok := view.Options[catalog.DateOrderOption]; ok {
+		own.Dates = view.DateOrder()
+	}
+	l.Session = &own
+	return func() { l.Session = session }, nil
+}
+
 // sessionless refuses what a materialized view cannot compute without a session, and fixes the settings by which it computes.
 func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
 	if what := plan.SessionNeed(q); what != "" {
@@ -198,6 +236,10 @@ func (a *checker) sessionless(view *catalog.Relation, q plan.Node) error {
 		return errs.SQL(codes.FeatureNotSupported, "materialized view %q cannot write values as text in the session's styles", view.Name).
 			WithHint("RESET IntervalStyle, bytea_output and extra_float_digits first, or use to_char and encode.")
 	}
+	if a.o.Literals != nil {
+		read |= a.o.Literals.Read
+	}
+	view.FixesZone, view.FixesDateOrder = read.Has(expr.TimeZone), read.Has(expr.DateOrder)
 	if read.Has(expr.TimeZone | expr.DateOrder) {
 		session := a.Settings()
 		inherited := read & session.Differences(expr.Settings{})
@@ -247,6 +289,7 @@ func (a *checker) viewQuery(rel *catalog.Relation, query *pg.Node, aliases []str
 		}
 		return nil, errs.SQL(codes.Syntax, "SELECT INTO is not allowed here").At(a.pos(parse.IntoOf(sel).Rel.Location))
 	}
+	rel.RefusesGoSyntax = true
 	q, err := a.ViewQuery(rel, query)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package ddl
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -37,6 +38,9 @@ func (a *checker) databaseStatement(n *pg.Node) (plan.Statement, error) {
 	return nil, nil
 }
 
+// ownCase matches the locales whose upper and lower case are not those of C.UTF-8: they have a dotted capital I.
+var ownCase = regexp.MustCompile(`(?i)^(tr|az|crh|ku|turkish|azeri)([-_.@ ]|$)|@iqtelif`)
+
 // createDatabase reads the options. Text is always UTF8, in the order of its bytes.
 func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 	d := &plan.Database{What: plan.CreateDatabase, Name: n.Dbname}
@@ -60,8 +64,13 @@ func (a *checker) createDatabase(n *pg.CreatedbStmt) (plan.Statement, error) {
 			return nil, errs.SQL(codes.Syntax, "option %q not recognized", def.Defname).At(a.pos(def.Location))
 		}
 	}
-	if ctype := cmp.Or(locales["lc_ctype"], locales["locale"]); ctype == "C" || ctype == "POSIX" {
+	ctype := cmp.Or(locales["lc_ctype"], locales["locale"])
+	if ctype == "C" || ctype == "POSIX" {
 		d.Ctype = ctype
+	}
+	if ownCase.MatchString(ctype) {
+		return nil, errs.SQL(codes.FeatureNotSupported, "a database cannot map the case of letters by the locale %q", ctype).
+			WithHint("Leave LC_CTYPE out, and give columns a COLLATE.")
 	}
 	order := cmp.Or(locales["icu_locale"], locales["lc_collate"], locales["locale"])
 	if language, _, _ := strings.Cut(order, "."); order != "" && language != "C" && language != "POSIX" {

@@ -4,13 +4,18 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/row/mapping"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/bind"
 )
 
 // relationLevels has the cluster level that introduced an option of relations, by its name or by "name=value". Every member must have that
 // level to read a definition with the option. A test fails for a new option that is missing here.
 // It lacks what the previous release reads, because no older member can be in the cluster.
-var relationLevels = map[string]int{}
+var relationLevels = map[string]int{
+	mapping.KeyFormat + "=" + mapping.ParsedKeys:    log.LevelExact,
+	mapping.KeyFormat + "=" + mapping.UndecidedKeys: log.LevelExact,
+}
 
 // publicationLevels is the same for publications.
 var publicationLevels = map[string]int{}
