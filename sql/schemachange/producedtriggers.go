@@ -1,11 +1,35 @@
 package schemachange
 
 import (
+	"slices"
+
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/views/catalog"
 )
+
+// beginGuarding holds the producers of a relation back until the commit if its new definition refuses records that the committed one
+// accepts. A batch that was judged by the committed one could otherwise follow the commit in the log.
+func (d *definer) beginGuarding(rel *catalog.Relation) error {
+	committed, exists := d.s.db.o.Catalog.Current().ByTopic(rel.Topic)
+	refuses := func(r *catalog.Relation) bool { return r != nil && r.Options["on_fault"] == "refuse" }
+	beginsRefusing := refuses(rel) && !refuses(committed)
+	if d.s.db.shared() && beginsRefusing {
+		return errs.SQL(codes.FeatureNotSupported, "on_fault = 'refuse' is not supported with --brokers").
+			WithDetail("The cluster acknowledges a record before the server reads it.").WithHint("Watch %s%s instead.", rel.Name, catalog.RejectedSuffix)
+	}
+	if d.s.db.shared() || !exists || !committed.IsTableOrStream() {
+		return nil
+	}
+	beginsGuarding := func(e catalog.Event) bool {
+		return rel.GuardingTrigger(e, false) != nil && committed.GuardingTrigger(e, false) == nil
+	}
+	if !beginsRefusing && !slices.ContainsFunc([]catalog.Event{catalog.OnInsert, catalog.OnUpdate, catalog.OnDelete}, beginsGuarding) {
+		return nil
+	}
+	return d.freeze(committed.ID)
+}
 
 // keepsTriggers refuses a definition whose triggers would have to guard records that cannot be refused: those that a Kafka cluster has
 // acknowledged, and those of a publication.
@@ -13,6 +37,9 @@ func (d *definer) keepsTriggers(r *catalog.Record) error {
 	rel := r.Relation
 	if rel == nil || !rel.IsTableOrStream() || rel.Temporary() {
 		return nil
+	}
+	if err := d.beginGuarding(rel); err != nil {
+		return err
 	}
 	events := catalog.OnInsert
 	if d.s.db.shared() {
