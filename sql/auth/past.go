@@ -58,6 +58,17 @@ func (w *Subject) joined(inheriting bool) map[uint32]log.Position {
 	return since
 }
 
+// changedSince returns the Position of the last change of anything about the role that a policy or a query can test: its name, and the names
+// and memberships of the roles that it is in. A loss counts too, because it may lift a restriction.
+func (w *Subject) changedSince() (since log.Position) {
+	for oid := range w.joined(false) {
+		if r := w.Roles.byOID[oid]; r != nil {
+			since = later(since, r.Changed)
+		}
+	}
+	return since
+}
+
 // heldSince returns the Position from which an ACL has given the role a privilege, or never. A grant that has ended counts if another one
 // had begun by then. joined is the result of Subject.joined.
 func (w *Subject) heldSince(acl catalog.ACL, ended []catalog.EndedGrant, right catalog.Right, joined map[uint32]log.Position) log.Position {
@@ -98,6 +109,7 @@ func (w *Subject) ReadsSince(snap *catalog.Snapshot, r *catalog.Relation) log.Po
 		if w.Owns(&r.Access) {
 			return since
 		}
+		since = later(since, w.changedSince())
 	}
 	joined := w.joined(true)
 	since = later(since, w.selectsSince(r, joined))
@@ -160,7 +172,7 @@ func (w *Subject) filteredSince(snap *catalog.Snapshot, r *catalog.Relation, see
 		}
 	}
 	if r.Enabled { // Any membership may have brought a policy, or the ownership that bypasses them.
-		since = later(since, r.OwnedSince)
+		since = later(since, later(r.OwnedSince, w.changedSince()))
 		for _, at := range w.joined(true) {
 			since = later(since, at)
 		}
@@ -220,7 +232,7 @@ func (w *Subject) CallsSince(snap *catalog.Snapshot, r *catalog.Routine) log.Pos
 	if w.Owns(&r.Access) {
 		return since
 	}
-	since = later(since, later(r.Since, snap.Refiltered()))
+	since = later(later(since, w.changedSince()), later(r.Since, snap.Refiltered()))
 	return later(since, w.heldSince(r.Grants(catalog.ClassFunction), nil, catalog.Execute, w.joined(true)))
 }
 
@@ -234,6 +246,24 @@ func (g *Guard) ReadsSince(reads ...Read) (since log.Position) {
 		}
 	}
 	return since
+}
+
+// WithInputs returns a read together with those of all that its relation is computed from. A materialized view goes on following its inputs
+// while its owner may not read them, so its past reaches no further back than theirs.
+func WithInputs(snap *catalog.Snapshot, read Read) []Read {
+	reads := []Read{read}
+	for i := 0; i < len(reads); i++ {
+		role, r := reads[i].Role, reads[i].Relation
+		if invoker := r.Options["security_invoker"]; invoker != "true" && invoker != "on" {
+			role = r.OwnerID()
+		}
+		for _, id := range r.DependsOn {
+			if in, ok := snap.ByID(id); ok && !slices.Contains(reads, Read{role, in}) {
+				reads = append(reads, Read{role, in})
+			}
+		}
+	}
+	return reads
 }
 
 // hasPast reports whether an earlier state of a relation may have rows that its present state lacks.
@@ -262,7 +292,11 @@ func (g *Guard) since(snap *catalog.Snapshot, read Read) log.Position {
 	if g.User == "" || g.User == w.Role.Name || since.IsZero() {
 		return since
 	}
-	return later(since, g.who(g.User, snap, r).MemberSince(read.Role))
+	user := g.who(g.User, snap, r)
+	if isFiltered := r.Enabled || r.Kind == catalog.View; isFiltered && !user.Super { // The filter may test session_user.
+		since = later(since, user.changedSince())
+	}
+	return later(since, user.MemberSince(read.Role))
 }
 
 // CheckPast fails with 42501 if a Position is before since, a result of ReadsSince.
@@ -280,13 +314,14 @@ func CheckPast(since, at log.Position) error {
 const wholePastHint = "The whole past of a relation is for its owner, and for roles with an ACL that allows Read on its topic."
 
 // MayReadRecords fails with 42501 if the records of a table or stream, stored or rejected, may have values that were gone before the role could
-// select them. A table's records are its whole past. A stream's records are its rows, unless it has been narrowed.
+// select them. A table's records are its whole past. A stream's records are its rows, unless it has been narrowed or has lost events.
 func (g *Guard) MayReadRecords(read Read) error {
 	snap, r := g.Catalog(), read.Relation
 	if of, ok := snap.ByID(r.Of); ok && r.Kind == catalog.Rejected {
 		r = of
 	}
-	if !r.IsTableOrStream() || r.Kind == catalog.Stream && r.NarrowedAt.IsZero() {
+	isWhole := r.Kind == catalog.Stream && r.NarrowedAt.IsZero() && r.Events == nil && !r.Expires()
+	if !r.IsTableOrStream() || isWhole {
 		return nil
 	}
 	since := g.since(snap, read)
@@ -294,10 +329,10 @@ func (g *Guard) MayReadRecords(read Read) error {
 		return nil
 	}
 	wasNarrowed := !r.NarrowedAt.IsZero() && !since.Less(r.NarrowedAt)
-	if !wasNarrowed && (r.Kind == catalog.Stream || !g.MayHaveLostRows(r, since)) {
+	if !wasNarrowed && !g.MayHaveLostRows(r, since) {
 		return nil
 	}
 	return denied("permission denied for the records of %s", r.Name).
-		WithDetail("They may have rows or columns that were deleted before the role could select them.").
+		WithDetail("They may have rows or fields that the role has never been able to select.").
 		WithHint("Follow the rows with changes() or a subscription. %s", wholePastHint)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file finds out whether a table had only been added to when a role got its privileges. Its topic then has nothing that the role could
+// This file finds out whether a table or stream had only been added to when a role got its privileges. Its topic then has nothing that the role could
 // not select, and the grant opens it.
 
 const (
@@ -39,7 +39,11 @@ func (d *Database) mayHaveLostRows(rel *catalog.Relation, at log.Position) bool 
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lostRowsWithin)
 	defer cancel()
-	err := d.checkOnlyAdded(ctx, rel, at)
+	check := d.checkOnlyAdded
+	if rel.Kind == catalog.Stream {
+		check = d.checkNoEventWasGone
+	}
+	err := check(ctx, rel, at)
 	if err == nil || errors.Is(err, errMayHaveLost) {
 		d.lostRows.Store(topicUntil{rel.Topic, at}, err != nil)
 	}
@@ -81,6 +85,40 @@ func (d *Database) checkOnlyAdded(ctx context.Context, rel *catalog.Relation, at
 		}
 		if err := cmp.Or(reader.Err(), keys.finder.Err(), err); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// checkNoEventWasGone fails with errMayHaveLost if the topic of a stream may have an event that had been erased or had expired by a Position.
+func (d *Database) checkNoEventWasGone(_ context.Context, rel *catalog.Relation, at log.Position) error {
+	erasures, _ := d.o.Catalog.SplitErasures(at)
+	if slices.ContainsFunc(erasures, func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }) {
+		return errMayHaveLost
+	}
+	timeOf := func(p log.Position) (time.Time, bool) {
+		return log.TimeAfter(d.o.Log, log.Position{Epoch: p.Epoch, Sequence: p.Sequence - 1})
+	}
+	topic, _ := d.o.Log.TopicByID(rel.Topic)
+	for i := int32(0); i < topic.Partitions && rel.Expires(); i++ {
+		partition := log.Partition{Topic: rel.Topic, Index: i}
+		bounds, err := d.o.Log.Bounds(partition)
+		if err != nil {
+			return err
+		}
+		if bounds.Start == bounds.End {
+			continue
+		}
+		oldest, err := d.o.Log.PositionOf(partition, bounds.Start)
+		if err != nil {
+			return err
+		}
+		if at.Less(oldest) {
+			continue
+		}
+		arrived, hasArrival := timeOf(oldest)
+		if granted, ok := timeOf(at); !ok || !hasArrival || arrived.UnixMicro() <= rel.Horizon(granted) {
+			return errMayHaveLost
 		}
 	}
 	return nil

@@ -25,7 +25,7 @@ func (s routeAdapter) ReadsSince(reads ...auth.Read) log.Position {
 
 // readsSince returns the Position from which the current role may read the past of a relation.
 func (s *Session) readsSince(rel *catalog.Relation) log.Position {
-	return s.guard().ReadsSince(auth.Read{Role: s.who().Role.OID, Relation: rel})
+	return s.guard().ReadsSince(auth.WithInputs(s.db.o.Catalog.Current(), auth.Read{Role: s.who().Role.OID, Relation: rel})...)
 }
 
 // mayReadRejected fails with 42501 if a statement reads rejected records that may have values which its role could never select.
