@@ -173,6 +173,9 @@ func (a *appending) run(ctx context.Context, o *Options, in *appendInput) (_ *ap
 			return nil, within("records", i, err)
 		}
 	}
+	if err := a.SettleKeys(ctx); err != nil {
+		return nil, err
+	}
 	var expect []log.Expect
 	for i := range in.Body.Expect {
 		e, err := a.expect(&in.Body.Expect[i])

@@ -7,6 +7,7 @@ import (
 	httpapi "github.com/miracledb/miracledb/connectors/http"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/schemas"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -54,11 +55,13 @@ func (n *Node) orderStream(ctx context.Context, stream *catalog.Relation) error 
 
 // keySettler returns txn.Options.SettleKeys. Over a Kafka cluster the hooks run inside the log's writer, which cannot wait for a commit, so
 // that mode settles the keys before it lets the writer take such records.
-func (n *Node) keySettler(t *term) func(context.Context, *catalog.Relation) error {
+func (n *Node) keySettler(t *term) func(context.Context, *catalog.Relation, ingest.KeyEvidence) (bool, error) {
 	if n.traits.ExternalLog {
 		return nil
 	}
-	return func(ctx context.Context, table *catalog.Relation) error { return t.Database.SettleKeys(ctx, table) }
+	return func(ctx context.Context, table *catalog.Relation, e ingest.KeyEvidence) (bool, error) {
+		return t.Database.SettleKeys(ctx, table, e)
+	}
 }
 
 // setHook sets the admission hook of a relation's topic. With ordered, produced batches pass the sequencer.

@@ -98,6 +98,9 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	n.mode.Alarms(ctx, v, raise)
 	n.raiseShardAlarms(v, raise)
 	n.raiseTriggerAlarms(v, raise)
+	if h.Ready {
+		n.raiseRejectedAlarms(v, raise)
+	}
 	n.reportStreams().Raise(n.Catalog.Current(), v, "this node", raise)
 	n.healthOfDisk(&h)
 	n.disk.raiseAlarms(v, raise)

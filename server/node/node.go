@@ -111,6 +111,7 @@ type Node struct {
 
 	sessions *identity.Sessions
 	provider *identity.Provider
+	rejected rejectedSearches
 }
 
 // Open opens the data directory and recovers. The node listens, but does not serve requests yet.
@@ -251,6 +252,9 @@ func (n *Node) openStores(ctx context.Context) (err error) {
 	n.gate = access.NewGate(access.NewStore(termWriter{n.Log, n}), n.config.Trust)
 	n.gate.SetLimits(n.config.Limits)
 	n.gate.Audit, n.gate.Secure = n.audit, n.config.Secure
+	if n.traits.FailsOver {
+		n.gate.AwaitRoles = func(ctx context.Context) { n.parts.Replica.AwaitRoles(ctx) }
+	}
 	n.metrics.registry.MustRegister(refusalCollector{n.gate})
 	if err := n.openRowStores(); err != nil {
 		return err

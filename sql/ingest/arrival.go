@@ -33,7 +33,7 @@ func (c *Codec) addNowDefault(index int) error {
 		c.nowDefaults = append(c.nowDefaults, nowDefault{index, func(ms int64) row.Value { return recordTimeAs(to, ms) }})
 		return nil
 	}
-	convert, err := compileRecordTime(c.Relation.Columns[index].Default, to)
+	convert, err := compileRecordTime(c.Relation.Columns[index].Default, to, c.session.Location)
 	if err != nil {
 		return err
 	}
@@ -49,7 +49,10 @@ func (c *Codec) addNowDefault(index int) error {
 
 // compileRecordTime returns a function that converts a record's timestamp as an assignment converts the given default to a type. The
 // function returns missingValue if the type cannot hold the result.
-func compileRecordTime(defaultSQL string, to row.Type) (func(ms int64) row.Value, error) {
+func compileRecordTime(defaultSQL string, to row.Type, zone *time.Location) (func(ms int64) row.Value, error) {
+	if !expr.IsUTC(zone) {
+		return compileLocalRecordTime(defaultSQL, to, zone)
+	}
 	isUnroundedTimestamp := (to.OID == row.Timestamp || to.OID == row.TimestampTZ) && to.TypMod() < 0
 	if to.OID == row.Date || isUnroundedTimestamp {
 		return func(ms int64) row.Value { return recordTimeAs(to, ms) }, nil
@@ -70,6 +73,23 @@ func compileRecordTime(defaultSQL string, to row.Type) (func(ms int64) row.Value
 		}
 		return v
 	}, nil
+}
+
+// compileLocalRecordTime is compileRecordTime for a session in another zone than UTC.
+func compileLocalRecordTime(defaultSQL string, to row.Type, zone *time.Location) (func(ms int64) row.Value, error) {
+	var now expr.Expr = &expr.Column{Typ: row.T(row.TimestampTZ)}
+	if defaultSQL == "LOCALTIMESTAMP" {
+		now = &expr.Cast{Arg: now, To: row.T(row.Timestamp), Context: expr.Assignment}
+	}
+	cast, err := expr.Compile(&expr.Cast{Arg: now, To: to, Context: expr.Assignment})
+	local := expr.InZone(zone)
+	return func(ms int64) row.Value {
+		v, err := cast(local, row.Row{row.NewTimestamp(ms * 1000)})
+		if err != nil {
+			return missingValue
+		}
+		return v
+	}, err
 }
 
 // recordTimeAs returns a record's timestamp as a date for that type, and otherwise as a timestamp.

@@ -104,8 +104,8 @@ type Decoded struct {
 	Incomplete bool
 	// Retried are the records that are copies of rejected records (see Retry).
 	Retried []Retried
-	// HasBinaryKey is set when a record's key was recognized as a binary number, and the table should settle on that format (MaySettleKeys).
-	HasBinaryKey bool
+	// Keys is what the records show about the key_format of a table that has yet to settle on one.
+	Keys KeyEvidence
 	// provisional is set when a schema that is registered later could change what a record means.
 	provisional bool
 }
@@ -137,6 +137,9 @@ type Codec struct {
 	// format is the type of schema that values are written with, "" for JSON.
 	format schema.Type
 	rules  *Rules
+	// writers find the schemas of records. session is zero unless the codec is a result of InSession.
+	writers Writers
+	session row.Format
 	// nowDefaults are the columns whose default is now(). They get the record's timestamp.
 	nowDefaults []nowDefault
 	// volatileDefaults are the columns with any other default that is not constant. A replay could not repeat it, so a record without them is
@@ -156,11 +159,15 @@ type Codec struct {
 
 // New compiles the codec of a relation. rules may be nil. If w is nil, records that need a registered schema are rejected.
 func New(rel *catalog.Relation, rules *Rules, w Writers) (*Codec, error) {
+	return compile(rel, rules, w, row.Format{})
+}
+
+func compile(rel *catalog.Relation, rules *Rules, w Writers, session row.Format) (*Codec, error) {
 	if rules == nil {
 		rules = &Rules{}
 	}
 	c := &Codec{Relation: rel, schema: rel.RowSchema(), rules: rules, rowID: rows.RowIDColumn(rel), placement: placementOf(rel), format: formatOf(rel.Options["format"])}
-	c.system = systemColumnsOf(rel)
+	c.system, c.writers, c.session = systemColumnsOf(rel), w, session
 	opts := jsonrow.Options{Defaults: make([]row.Value, len(rel.Columns)), HasDefault: make([]bool, len(rel.Columns)), Format: legacyText}
 	for i, col := range rel.Columns {
 		switch {
@@ -267,6 +274,9 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, maxBytes).
 				WithHint("Send smaller batches, or start the server with a larger --memory.")
 		}
+		if c.decoder != nil && at.Position.IsZero() {
+			c.decoder.noteKey(r)
+		}
 		row, effect, reason := c.decode(*r, at)
 		if effect == skipsRecord {
 			return nil
@@ -296,7 +306,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 	})
 	d.Bytes = size
 	d.Retried = c.retried
-	d.provisional, d.HasBinaryKey = c.decoder != nil && c.decoder.provisional, c.SawBinaryKey()
+	d.provisional, d.Keys = c.decoder != nil && c.decoder.provisional, c.KeyEvidence()
 	return d, err
 }
 

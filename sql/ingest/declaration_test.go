@@ -58,6 +58,7 @@ func TestReleasedRecordsKeepTheirMeaning(t *testing.T) {
 			s.produce("trips", "", string(schema.AppendFrame(nil, 2))+longs(4, 100, 0))
 			s.expect("SELECT * FROM pages", "3")
 			s.expect("SELECT * FROM trips WHERE tripid IS NOT NULL", "4|100|1970-01-01 00:00:00+00")
+			s.exec("ALTER TABLE account SET (key_format = 'binary')") // Its rejected tombstone has such a key, and most of its records do not.
 			s.expect("CALL retry_rejected('account')", "1|0|0")
 			s.expect("CALL retry_rejected('trips')", "1|0|0")
 			s.expect("SELECT id FROM account ORDER BY id", "1\n2")

@@ -54,6 +54,7 @@ func (c *Codec) MarkKeys(marks log.Marks, b log.PartitionBatch, n int32) {
 	own, into := writtenFormat(c.Relation), make(row.Row, len(c.schema.Columns))
 	var misplaced [3]bool
 	_ = c.it.Each(b.Batch, func(_ int32, r record.Record) error { // whoever applies the batch reports its damage
+		c.decoder.noteKey(&r)
 		if r.Value == nil {
 			marks.Set(nullValues)
 		}
@@ -105,7 +106,6 @@ func (m *mappingDecoder) matchKeyToRow(into row.Row, r *record.Record) (mismatch
 		into[i] = values[n]
 	}
 	if !guessed || r.Value == nil { // a value that disagrees is rejected
-		m.noteKey(r.Key, guessed, false)
 		return ""
 	}
 	v, err := m.decodeValue(r, false)
@@ -117,7 +117,6 @@ func (m *mappingDecoder) matchKeyToRow(into row.Row, r *record.Record) (mismatch
 			return mismatchMark
 		}
 	}
-	m.noteKey(r.Key, guessed, true)
 	return ""
 }
 

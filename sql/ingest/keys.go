@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -15,7 +16,6 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 	"github.com/miracledb/miracledb/internal/row/mapping"
-	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -52,30 +52,6 @@ func writtenFormat(rel *catalog.Relation) string {
 	return ""
 }
 
-// MaySettleKeys reports whether a table has yet to find out if its producers write numbers as text or in binary. The four bytes "1234" are
-// either, so the table must not decide that for each record. The first key that can only be binary gives it the key_format binary.
-func MaySettleKeys(rel *catalog.Relation) bool {
-	if format := rel.Options[mapping.KeyFormat]; rel.Kind != catalog.Table || len(rel.Key) != 1 || format != "" && format != "auto" {
-		return false
-	}
-	return slices.Contains([]row.OID{row.Int2, row.Int4, row.Int8, row.Float4, row.Float8}, rel.Columns[rel.Key[0]].Type.OID)
-}
-
-// noteKey is called for a key that has named its record's row. isConfirmed says that the value does not contradict it.
-func (m *mappingDecoder) noteKey(key []byte, guessed, isConfirmed bool) {
-	if !guessed || mapping.LooksLikeStruct(key) {
-		return
-	}
-	id, _, framed := schema.Frame(key)
-	mayAwaitSchema := framed && id != 0
-	m.sawBinaryKey = m.sawBinaryKey || isConfirmed || !mayAwaitSchema
-}
-
-// SawBinaryKey reports whether the last batch that was decoded or marked should settle the table's keys (MaySettleKeys).
-func (c *Codec) SawBinaryKey() bool {
-	return c.decoder != nil && c.decoder.sawBinaryKey && MaySettleKeys(c.Relation)
-}
-
 // appendKey appends the key that SQL writes for a row. Errors: 0A000 when the format has none for the primary key.
 func appendKey(dst []byte, s *row.Schema, format string, r row.Row) ([]byte, error) {
 	switch format {
@@ -95,6 +71,10 @@ func appendKey(dst []byte, s *row.Schema, format string, r row.Row) ([]byte, err
 		return binary.BigEndian.AppendUint32(dst, uint32(v.Int())), nil
 	case t.OID == row.Int8:
 		return binary.BigEndian.AppendUint64(dst, uint64(v.Int())), nil
+	case t.OID == row.Numeric:
+		if n, err := strconv.ParseInt(v.Text(t.WithoutMod()), 10, 64); err == nil {
+			return binary.BigEndian.AppendUint64(dst, uint64(n)), nil
+		}
 	case t.OID == row.Float4:
 		return binary.BigEndian.AppendUint32(dst, math.Float32bits(float32(v.Float()))), nil
 	case t.OID == row.Float8:
@@ -110,7 +90,7 @@ func appendKey(dst []byte, s *row.Schema, format string, r row.Row) ([]byte, err
 		return append(dst, id[:]...), nil
 	}
 	return nil, errs.SQL(codes.FeatureNotSupported, "Kafka has no binary serializer for this primary key").
-		WithHint("key_format = 'binary' writes one column of an integer or floating-point type, boolean, text, bytea or uuid.")
+		WithHint("key_format = 'binary' writes one column of an integer or floating-point type, boolean, text, bytea or uuid, or a whole numeric.")
 }
 
 // SameKeys reports whether SQL gives a row the same key and partition under two definitions of a table.
@@ -155,7 +135,7 @@ func (c *Codec) isKeyInFormat(format string, r row.Row, key []byte) bool {
 // mayBeBinary reports whether a key has the size of the table's binary keys, even if its bytes also spell a number.
 func (c *Codec) mayBeBinary(key []byte) bool {
 	sizes := map[row.OID]int{row.Int2: 2, row.Int4: 4, row.Int8: 8, row.Float4: 4, row.Float8: 8}
-	return MaySettleKeys(c.Relation) && len(key) == sizes[c.schema.Columns[c.Relation.Key[0]].Type.OID]
+	return MaySettleKeys(c.Relation) && len(key) > 0 && len(key) == sizes[c.schema.Columns[c.Relation.Key[0]].Type.OID]
 }
 
 // KeyOptions samples a topic's newest records, and returns the values of key_format and partitioner that a table must add so that SQL writes
@@ -170,11 +150,13 @@ func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Re
 	keys := 0
 	fitting := map[string]*[3]int{mapping.KeyFormat: {}, mapping.Partitioner: {}}
 	into := make(row.Row, len(rel.Columns))
+	var tally keyTally
 	err = sample(ctx, l, topic, func(partition int32, r record.Record) {
 		if r.Key == nil {
 			return
 		}
 		keys++
+		tally.add(c, &r)
 		read := c.readKey(into, r.Key)
 		for i := range 3 {
 			if read && c.isKeyInFormat(candidates[mapping.KeyFormat][i], into, r.Key) || candidates[mapping.KeyFormat][i] == "binary" && c.mayBeBinary(r.Key) {
@@ -198,6 +180,11 @@ func KeyOptions(ctx context.Context, l log.Log, topic log.Topic, rel *catalog.Re
 		} else if best > 0 {
 			options[name] = candidates[name][best]
 		}
+	}
+	// These keys are read rightly only under the raw format, whatever SQL would write for their rows.
+	if form := tally.form(); (form == rawKeys || form == plainKeys && tally.doubts > 0) && writesRawKeys(rel) {
+		options[mapping.KeyFormat] = rawFormat(rel)
+		unfit = slices.DeleteFunc(unfit, func(name string) bool { return name == mapping.KeyFormat })
 	}
 	return options, unfit, err
 }

@@ -37,16 +37,20 @@ type mappingDecoder struct {
 	notNull                  []int
 	// provisional is set once a record's meaning could change with a schema that is not registered yet.
 	provisional bool
-	// sawBinaryKey is set once a key has named its row as a binary number.
-	sawBinaryKey bool
+	// rawKeys gives the other reading of a key, and is nil if the table's keys have one. isTextKey is hasTextKey, maySettle is MaySettleKeys,
+	// and evidence is that of the current batch: see keyforms.go.
+	rawKeys              *mapping.Keys
+	isTextKey, maySettle bool
+	evidence             KeyEvidence
+	keyFormat            string // the option
 	// leavesDefaults is set while a statement will compute the defaults that are not constant. Their columns keep missingValue.
 	leavesDefaults bool
 }
 
 func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
 	rel := c.Relation
-	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping < catalog.TextSemantics}
-	m := &mappingDecoder{Codec: c}
+	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping < catalog.TextSemantics, Session: c.session}
+	m := &mappingDecoder{Codec: c, keyFormat: rel.Options[mapping.KeyFormat]}
 	for i, col := range rel.Columns {
 		o.Columns = append(o.Columns, col.Options)
 		if col.NotNull {
@@ -83,6 +87,11 @@ func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
 		m.keys = mapping.NewKeys(c.schema, o)
 		m.keySchemas = schemaReaders{writers: w, mapper: m.keys.Mapper}
 	}
+	if hasTwoReadings(rel) && m.keys.Format == "auto" {
+		o.Relation = maps.Collect(maps.All(rel.Options))
+		o.Relation[mapping.KeyFormat] = rawFormat(rel)
+		m.rawKeys, m.isTextKey, m.maySettle = mapping.NewKeys(c.schema, o), hasTextKey(rel), MaySettleKeys(rel)
+	}
 	return m
 }
 
@@ -100,7 +109,7 @@ func (m *mappingDecoder) begin(at Place) {
 	}
 	m.valueSchemas.begin(before)
 	m.keySchemas.begin(before)
-	m.provisional, m.sawBinaryKey = false, false
+	m.provisional, m.evidence = false, KeyEvidence{}
 }
 
 // read maps a record's value and metadata into memory that the next call reuses.
@@ -304,6 +313,15 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 		return "neither the key nor the value has \"" + m.schema.Columns[m.Relation.Key[0]].Name + "\""
 	}
 	values, guessed, err := m.keyValues(m.keys, key)
+	if m.rawKeys != nil {
+		parsed := row.Null
+		if err == nil {
+			parsed = values[0]
+		}
+		if reason := m.keyFormFault(key, into[m.Relation.Key[0]], parsed); reason != "" {
+			return reason
+		}
+	}
 	if err != nil {
 		if valueHasKey && m.keys.Format == "auto" {
 			return ""
@@ -321,7 +339,6 @@ func (m *mappingDecoder) fillPrimaryKey(into row.Row, key []byte) string {
 			return "the key and the value disagree about \"" + m.schema.Columns[i].Name + "\" (see key_format)"
 		}
 	}
-	m.noteKey(key, guessed, valueHasKey)
 	return ""
 }
 

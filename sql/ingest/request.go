@@ -1,12 +1,17 @@
 package ingest
 
 import (
+	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // A client that waits for the outcome of its records, as over HTTP, has them read before the append. Judge says whether a record can be appended
@@ -43,6 +48,43 @@ func (c *Codec) Judge(r record.Record, partition, n int32) (Verdict, error) {
 		at.Partition = ShardPartition(c.Relation, decoded[column])
 	}
 	return Verdict{Reason: cmp.Or(c.canonicalKeyFault(decoded, r.Key, at), c.placement.fault(decoded, at.Partition)), Partition: at.Partition}, nil
+}
+
+// ExamineKey adds what the key of a record shows to the evidence of the records before it.
+func (c *Codec) ExamineKey(r record.Record, e *KeyEvidence) {
+	if m := c.decoder; m != nil && m.maySettle && r.Key != nil {
+		m.begin(Place{})
+		m.evidence = *e
+		m.noteKey(&r)
+		*e = m.evidence
+	}
+}
+
+// InSession returns a codec that reads texts, and computes now(), by the settings of a session. It is c if those cannot change a row.
+func (c *Codec) InSession(s expr.Settings) (*Codec, error) {
+	different := s.Differences(expr.Settings{}) &^ expr.OtherStyles
+	reads := func(col catalog.Column) bool {
+		return row.ScalarOf(col.Type.OID) == row.Record || col.Type.Composite() != 0 || different.Has(expr.SettingsOfType(col.Type.OID))
+	}
+	if different == 0 || c.decoder == nil || len(c.nowDefaults) == 0 && !slices.ContainsFunc(c.Relation.Columns, reads) {
+		return c, nil
+	}
+	return compile(c.Relation, c.rules, c.writers, row.Format{Location: s.Zone, Dates: s.Dates, Style: s.Style})
+}
+
+// ChecksBySession reports whether a statement checks the relation's rows by the settings of its session.
+func (c *Codec) ChecksBySession() bool {
+	return slices.ContainsFunc(c.rules.Checks, func(check Check) bool { return check.InSession != nil })
+}
+
+// RequestsAlike reports whether two codecs of a relation read the same change from a record.
+func (c *Codec) RequestsAlike(other *Codec, r record.Record) bool {
+	a, errA := c.Request(r)
+	b, errB := other.Request(r)
+	if errA != nil || errB != nil || !slices.Equal(a.Columns, b.Columns) {
+		return false
+	}
+	return !slices.ContainsFunc(a.Columns, func(i int) bool { return !bytes.Equal(rows.Encode(a.Row[i:i+1]), rows.Encode(b.Row[i:i+1])) })
 }
 
 // Requested is the change that a record asks for, before computed defaults, triggers, generated columns and constraints.

@@ -36,6 +36,7 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	if err != nil {
 		return err
 	}
+	rel.OverExternalTopic = true
 	if rel.Options["partitions"] == "" {
 		topic.Partitions = t.Partitions
 	}
@@ -70,10 +71,10 @@ func (d *definer) followOwnKeys(rel *catalog.Relation) error {
 	}
 	rel.Mapping = s.db.chooseMapping()
 	options, _, err := ingest.KeyOptions(s.session.Context(), s.db.o.Log, t, rel)
-	if options[mapping.KeyFormat] == "binary" {
-		s.notice(codes.SuccessfulCompletion, "table %q gets key_format = 'binary', which the records of topic %q follow", rel.Name, t.Name)
+	if format := options[mapping.KeyFormat]; format == "binary" || format == "string" {
+		s.notice(codes.SuccessfulCompletion, "table %q gets key_format = '%s', which the records of topic %q follow", rel.Name, format, t.Name)
 		rel.Options = maps.Collect(maps.All(rel.Options))
-		rel.Options[mapping.KeyFormat] = "binary"
+		rel.Options[mapping.KeyFormat] = format
 	}
 	return err
 }

@@ -46,7 +46,9 @@ type Target struct {
 	Relation *catalog.Relation
 	// Secured says that row security applies to the role. It may then write rows by its SQL privileges, and has none on the topic.
 	Secured bool
-	codec   *ingest.Codec
+	// codec reads a record as the applier will, and local by the role's settings. They are one if those make no difference.
+	codec, local *ingest.Codec
+	keys         ingest.KeyEvidence
 }
 
 // BeginAppend resolves the names of an append, checks the role's privileges, and waits for the locks of the relations.
@@ -220,13 +222,13 @@ func (a *Append) Judge(t *Target, r record.Record, partition int32, mayMove bool
 		return partition, nil
 	}
 	if t.codec == nil {
-		if t.codec, err = a.db.takeCodec(rel); err != nil {
+		if err := a.compile(t); err != nil {
 			return 0, err
 		}
-		// The applier checks the constraints between rows only after the acknowledgement.
-		if t.Secured || rel.Constrained() || rel.FiringTrigger(catalog.OnChange, a.s.isReplica()) != nil || rel.GuardingTrigger(catalog.OnChange, false) != nil {
-			a.NeedsStatements = true
-		}
+	}
+	t.codec.ExamineKey(r, &t.keys)
+	if !a.NeedsStatements && t.local != t.codec && !t.codec.RequestsAlike(t.local, r) {
+		a.NeedsStatements = true
 	}
 	if a.NeedsStatements {
 		return partition, nil
@@ -242,6 +244,48 @@ func (a *Append) Judge(t *Target, r record.Record, partition int32, mayMove bool
 	// A statement computes the default that the record lacks, or else reports its fault as it does for any row.
 	a.NeedsStatements = v.Reason != "" || v.Deletes && a.db.o.Catalog.Current().IsReferredTo(rel.ID)
 	return v.Partition, err
+}
+
+// compile gives a target its codecs, and notes whether every record of its relation needs a statement.
+func (a *Append) compile(t *Target) (err error) {
+	rel := t.Relation
+	if t.codec, err = a.db.takeCodec(rel); err != nil {
+		return err
+	}
+	if t.local, err = t.codec.InSession(a.s.expression(nil).Settings()); err != nil {
+		return err
+	}
+	hasTriggers := rel.FiringTrigger(catalog.OnChange, a.s.isReplica()) != nil || rel.GuardingTrigger(catalog.OnChange, false) != nil
+	checksBySession := t.codec.ChecksBySession() && bind.RefuseSerialized(rel) == nil
+	// The applier checks the constraints between rows only after the acknowledgement.
+	if t.Secured || rel.Constrained() || hasTriggers || checksBySession || slices.ContainsFunc(rel.Columns, isAlwaysIdentity) {
+		a.NeedsStatements = true
+	}
+	return nil
+}
+
+func isAlwaysIdentity(c catalog.Column) bool { return c.Identity == "a" && !c.Dropped }
+
+// SettleKeys must follow the last call of Judge. If a table needs another key_format for the records, it sets that, and fails with 40001.
+func (a *Append) SettleKeys(ctx context.Context) error {
+	for t := range maps.Values(a.targets) {
+		if t.codec == nil {
+			continue
+		}
+		format, err := a.db.neededKeyFormat(ctx, t.Relation, t.keys)
+		if err != nil {
+			return err
+		}
+		if format == "" {
+			continue
+		}
+		a.s.endTx(false) // The redefinition would wait for the append's own lock.
+		if err := a.db.setKeyFormat(ctx, t.Relation, format); err != nil {
+			return err
+		}
+		return errs.SQL(codes.SerializationFailure, "%q has got another key_format", t.Relation.Name)
+	}
+	return nil
 }
 
 // Notices returns what the append's triggers have raised.

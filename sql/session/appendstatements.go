@@ -86,12 +86,16 @@ func (a *Append) read(r *Inserted) (err error) {
 		return errs.SQL(codes.InvalidParameterValue, "%q belongs to another database than the append's other relations", rel.Name).
 			WithHint("Append to each database in a request of its own.")
 	}
-	if r.Requested, err = r.Target.codec.Request(r.Envelope.Record); err != nil || r.Deletes {
+	if r.Requested, err = r.Target.local.Request(r.Envelope.Record); err != nil || r.Deletes {
 		return err
+	}
+	if n := slices.IndexFunc(r.Columns, func(i int) bool { return isAlwaysIdentity(rel.Columns[i]) }); n >= 0 {
+		return errs.SQL(bind.GeneratedAlways, "cannot insert a non-DEFAULT value into column %q", rel.Columns[r.Columns[n]].Name).
+			WithDetail("It is an identity column defined as GENERATED ALWAYS.").WithHint("Leave it out of the record, or use INSERT with OVERRIDING SYSTEM VALUE.")
 	}
 	if bind.RefuseSerialized(rel) != nil {
 		return errs.SQL(codes.InvalidParameterValue, "the append needs an INSERT, which cannot write %q: its records are %s", rel.Name, rel.Options["format"]).
-			WithDetail("An append needs an INSERT for triggers, row security, computed defaults, and unique and foreign keys.").
+			WithDetail("An append needs an INSERT for triggers, row security, computed defaults, unique and foreign keys, and values that depend on the role's settings.").
 			WithHint("Produce the records with a Kafka client.")
 	}
 	if len(r.Boundaries) > 0 && r.Target.Secured {

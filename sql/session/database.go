@@ -118,6 +118,8 @@ type Options struct {
 type Database struct {
 	// lostRows has the results of mayHaveLostRows by their topicUntil.
 	lostRows sync.Map
+	// seenKeys has the seenKeys of each table by its id.
+	seenKeys sync.Map
 
 	o           Options
 	plans       *planCache

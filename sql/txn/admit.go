@@ -121,10 +121,10 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 
 // settleKeys fails with errAdmitAgain if the decoded records, which may be nil, have made their table change its key_format.
 func (s *Sequencer) settleKeys(ctx context.Context, table *catalog.Relation, d *ingest.Decoded) error {
-	if d == nil || !d.HasBinaryKey || s.o.SettleKeys == nil {
+	if d == nil || s.o.SettleKeys == nil {
 		return nil
 	}
-	if err := s.o.SettleKeys(ctx, table); err != nil {
+	if isRedefined, err := s.o.SettleKeys(ctx, table, d.Keys); err != nil || !isRedefined {
 		return err
 	}
 	return errAdmitAgain

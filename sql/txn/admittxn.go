@@ -84,7 +84,7 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 			}
 			d, err := codec.DecodeWithin(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, room)
 			if errs.Is(err, errs.Limit) {
-				all.HasBinaryKey = all.HasBinaryKey || d.HasBinaryKey
+				all.Keys.Add(d.Keys)
 				return changes, false, nil
 			}
 			if err != nil {
@@ -93,7 +93,7 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 			room -= d.Bytes
 			all.Changes = append(all.Changes, d.Changes...)
 			all.Bytes += d.Bytes
-			all.HasBinaryKey = all.HasBinaryKey || d.HasBinaryKey
+			all.Keys.Add(d.Keys)
 		}
 	}
 	return changes, room >= 0, nil

@@ -63,8 +63,8 @@ type Options struct {
 	// OrderStream installs Sequencer.Admit as the admission hook of a stream's topic, so that produced batches pass through the Sequencer.
 	// It then waits until the batches that were appended without the hook are durable.
 	OrderStream func(context.Context, *catalog.Relation) error
-	// SettleKeys, if set, redefines a table before a batch with ingest.Decoded.HasBinaryKey is admitted.
-	SettleKeys func(context.Context, *catalog.Relation) error
+	// SettleKeys, if set, gets the evidence of a table's batch before that is admitted. It reports whether it has redefined the table.
+	SettleKeys func(context.Context, *catalog.Relation, ingest.KeyEvidence) (bool, error)
 	// ProducerTimeout is how long a produced batch waits for an idle transaction that blocks the table's producers (producers.go), or for
 	// the applier to catch up. The default is five seconds.
 	ProducerTimeout time.Duration

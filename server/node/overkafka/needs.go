@@ -3,6 +3,7 @@ package overkafka
 import (
 	"cmp"
 	"context"
+	"reflect"
 	"slices"
 	"time"
 
@@ -57,17 +58,33 @@ func (k *overKafka) needs(ctx context.Context, p external.Produced) (need log.Ne
 			}
 		}
 	}
-	marks, isBinary := k.markKeys(rel, p.Batches)
-	if isBinary {
+	marks, keys := k.markKeys(rel, p.Batches)
+	if !k.hasSettled(rel, keys) {
 		return after(func() {
-			if err := k.Term().Database.SettleKeys(ctx, rel); err != nil && ctx.Err() == nil {
+			isRedefined, err := k.Term().Database.SettleKeys(ctx, rel, keys)
+			if err != nil && ctx.Err() == nil {
 				k.Logger.Warn("records wait for their table's key_format", "topic", rel.TopicName, "error", err)
 				clock.Sleep(ctx, schemaPause)
+			} else if err == nil && !isRedefined {
+				k.examinedKeys.Store(rel.Topic, examinedKeys{rel, keys})
 			}
 		})
 	}
 	need.Marks = marks
 	return need
+}
+
+// examinedKeys are keys for which a definition of a table has been found to need no other key_format.
+type examinedKeys struct {
+	table *catalog.Relation
+	keys  ingest.KeyEvidence
+}
+
+// hasSettled reports whether a relation has the key_format that some keys need.
+func (k *overKafka) hasSettled(rel *catalog.Relation, keys ingest.KeyEvidence) bool {
+	stored, _ := k.examinedKeys.LoadAndDelete(rel.Topic)
+	last, _ := stored.(examinedKeys)
+	return k.Term().Database.NoteKeys(rel, keys) || last.table == rel && reflect.DeepEqual(last.keys, keys)
 }
 
 // after runs f in a goroutine, and returns a Need that makes the log ask again when f has returned.
@@ -81,24 +98,24 @@ func after(f func()) log.Need {
 }
 
 // markKeys returns facts about how the Kafka keys of a table's records relate to its rows. They decide later whether compaction is harmless.
-// isBinary says that the table must settle its keys first.
-func (k *overKafka) markKeys(rel *catalog.Relation, batches []log.PartitionBatch) (marks log.Marks, isBinary bool) {
+// keys may make the table settle on a key_format first.
+func (k *overKafka) markKeys(rel *catalog.Relation, batches []log.PartitionBatch) (marks log.Marks, keys ingest.KeyEvidence) {
 	if rel.Kind != catalog.Table {
-		return nil, false
+		return nil, keys
 	}
 	if k.keyCodec == nil || k.keyCodec.Relation != rel {
 		var err error
 		if k.keyCodec, err = ingest.New(rel, nil, k.Schemas); err != nil {
-			return nil, false // its records are rejected
+			return nil, keys // its records are rejected
 		}
 	}
 	t, _ := k.Log.TopicByID(rel.Topic)
 	marks = log.Marks{}
 	for _, b := range batches {
 		k.keyCodec.MarkKeys(marks, b, t.Partitions)
-		isBinary = isBinary || k.keyCodec.SawBinaryKey()
+		keys.Add(k.keyCodec.KeyEvidence())
 	}
-	return marks, isBinary
+	return marks, keys
 }
 
 // unknownSchemas returns the ids that records name, and that a registry may have although the log does not.
@@ -108,7 +125,7 @@ func (k *overKafka) unknownSchemas(ctx context.Context, rel *catalog.Relation, p
 		return nil
 	}
 	ids, keys := ingest.SchemaIDs(p.Batches)
-	if format := rel.Options[mapping.KeyFormat]; readsKeys && (format == "" || format == "auto") {
+	if readsKeys && mapping.RecognizesKeys(rel.Options[mapping.KeyFormat]) {
 		ids = append(ids, keys...)
 	}
 	return slices.DeleteFunc(ids, func(id int32) bool {

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	httpapi "github.com/miracledb/miracledb/connectors/http"
@@ -80,6 +81,8 @@ type overKafka struct {
 	lacks    lacks
 	remote   *registry.Remote // nil: there is no --registry
 	keyCodec *ingest.Codec    // of the last call of markKeys
+	// examinedKeys has the examinedKeys of the records that wait in a topic, by its id.
+	examinedKeys sync.Map
 
 	// schemasReadOnly and incompleteLogHint become those of mode.Parts.
 	schemasReadOnly   error

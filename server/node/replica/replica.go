@@ -20,6 +20,8 @@ const (
 	ConfirmEvery = 200 * time.Millisecond
 	// ConfirmWithin is how long a statement waits for a leader. It outlasts an election.
 	ConfirmWithin = 10 * time.Second
+	// rolesWithin is how long a login waits for a leader.
+	rolesWithin = time.Second
 )
 
 // Options are what a Replica needs of its node.
@@ -117,6 +119,21 @@ func (r *Replica) Confirm(ctx context.Context) error {
 		return errs.SQL(codes.CannotConnectNow, "%s", r.Advice.Unconfirmed).WithDetail("%v", err).WithHint("%s", r.Advice.UnconfirmedHint)
 	}
 	return r.await(ctx, at)
+}
+
+// AwaitRoles waits until a follower's log has the roles that the leader has acknowledged. If no leader answers, the follower goes on with
+// the roles that it has, whose age MayLogIn bounds: an operator must be able to reach a member that is cut off.
+func (r *Replica) AwaitRoles(ctx context.Context) {
+	if role, _ := r.Log.Role(); role.Leads || r.MayLogIn() != nil {
+		return
+	}
+	asking, cancel := context.WithTimeout(ctx, rolesWithin)
+	defer cancel()
+	if r.ConfirmCommits != nil {
+		_ = r.ConfirmCommits(asking)
+	} else if r.Leader().ID != 0 {
+		_, _ = r.Log.Confirm(asking)
+	}
 }
 
 // await waits until the tables have a Position, with all the records that they need.
