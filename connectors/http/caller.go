@@ -13,8 +13,12 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// caller is the user whose request this is: the role of its session, and the owner of its history and saved queries.
+// caller is the user whose request this is: the role of its session.
 func caller(ctx context.Context) string { return cmp.Or(access.RoleOf(ctx), "miracledb") }
+
+// ownerKey identifies the caller in all that is kept for it: its history, saved queries, answers and running queries. A name would also
+// stand for a later role.
+func ownerKey(ctx context.Context) string { return cmp.Or(access.StorageKeyOf(ctx), caller(ctx)) }
 
 // sessionOf describes the session of a request.
 func sessionOf(ctx context.Context, application string) sql.Options {

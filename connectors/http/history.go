@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// HistoryTopic holds the queries that came by POST /v1/query, each under its user's name; a tombstone hides those before it.
+	// HistoryTopic holds the queries that came by POST /v1/query, each under its role's access.Role.StorageKey; a tombstone hides those before it.
 	HistoryTopic = "__query_history"
 	// HistoryKept is how long they are kept: retention.ms of the topic.
 	HistoryKept = 30 * 24 * time.Hour
@@ -154,7 +154,7 @@ func registerHistory(api huma.API, h *historian) {
 			out.Body.Entries = []historyEntry{}
 			err := h.settled(ctx)
 			if t, ok := h.log.Topic(HistoryTopic); ok && err == nil {
-				out.Body.Entries, err = h.read(ctx, &t, caller(ctx), in)
+				out.Body.Entries, err = h.read(ctx, &t, ownerKey(ctx), in)
 			}
 			if err != nil {
 				return nil, failure(err)
@@ -165,7 +165,7 @@ func registerHistory(api huma.API, h *historian) {
 		Summary: "Clear the user's history", Description: "Its records leave the log when they are 30 days old.", DefaultStatus: http.StatusNoContent},
 		func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 			select {
-			case <-h.add(noted{user: caller(ctx)}):
+			case <-h.add(noted{user: ownerKey(ctx)}):
 				return nil, nil
 			case <-ctx.Done():
 				return nil, failure(errs.New(errs.Canceled, "clearing the history: %w", ctx.Err()))

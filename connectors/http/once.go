@@ -93,7 +93,7 @@ func (o *once) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	ofBody := sha256.Sum256(body)
-	ofKey := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", caller(ctx), auth.TokenSubject(identity.ClaimsOf(ctx)), r.URL.Path, key))
+	ofKey := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", ownerKey(ctx), auth.TokenSubject(identity.ClaimsOf(ctx)), r.URL.Path, key))
 	s := &served{done: make(chan struct{}), key: requestKey(ofKey[:]), request: bodyHash(ofBody[:]), erasures: len(o.catalog.Erasures())}
 	partition, loadErr := o.load(ctx)
 	switch first := o.begin(s); {

@@ -165,7 +165,7 @@ func (q *queries) run(ctx context.Context, in *queryBody, to taker) error {
 		if err != nil {
 			e.Error = err.Error()
 		}
-		q.history.note(caller(ctx), e)
+		q.history.note(ownerKey(ctx), e)
 	}
 	return err
 }

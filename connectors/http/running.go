@@ -27,7 +27,7 @@ func (r *running) begin(ctx context.Context, id string) (_ context.Context, end 
 	if id == "" {
 		return ctx, func() { cancel(nil) }, nil
 	}
-	key := runningKey{caller(ctx), id}
+	key := runningKey{ownerKey(ctx), id}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.mu.queries[key] != nil {
@@ -66,7 +66,7 @@ func registerCancel(api huma.API, r *running) {
 		Summary: "Cancel a running query", Description: "It ends with SQLSTATE 57014. 404: it is not running, or is another user's.",
 		DefaultStatus: http.StatusNoContent},
 		func(ctx context.Context, in *cancelInput) (*struct{}, error) {
-			if err := r.cancel(runningKey{caller(ctx), in.ID}); err != nil {
+			if err := r.cancel(runningKey{ownerKey(ctx), in.ID}); err != nil {
 				return nil, failure(err)
 			}
 			return nil, nil

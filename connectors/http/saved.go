@@ -13,14 +13,11 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/access"
 )
 
-// Saved queries are properties of the log, query/USER/NAME: durable, in backups, and few.
-const (
-	savedPrefix = "query/"
-	// maxSaved bounds a user's: all properties are in memory.
-	maxSaved = 500
-)
+// maxSaved bounds the saved queries of a user. They are properties of the log, which are all in memory.
+const maxSaved = 500
 
 type savedQuery struct {
 	Name  string          `json:"name"`
@@ -50,7 +47,7 @@ type savedListOutput struct {
 }
 
 func savedKey(user, name string) string {
-	return savedPrefix + url.PathEscape(user) + "/" + url.PathEscape(name)
+	return access.SavedQueryPrefix(user) + url.PathEscape(name)
 }
 
 func registerSaved(api huma.API, l log.Log) {
@@ -60,7 +57,7 @@ func registerSaved(api huma.API, l log.Log) {
 			out.Body.Saved = []savedQuery{}
 			for key, value := range l.Properties().Values {
 				var q savedQuery
-				if strings.HasPrefix(key, savedKey(caller(ctx), "")) && json.Unmarshal(value, &q) == nil {
+				if strings.HasPrefix(key, savedKey(ownerKey(ctx), "")) && json.Unmarshal(value, &q) == nil {
 					out.Body.Saved = append(out.Body.Saved, q)
 				}
 			}
@@ -70,7 +67,7 @@ func registerSaved(api huma.API, l log.Log) {
 	huma.Register(api, huma.Operation{OperationID: "saved-query", Method: http.MethodGet, Path: "/v1/saved/{name}", Summary: "A saved query"},
 		func(ctx context.Context, in *savedName) (*savedOutput, error) {
 			out := &savedOutput{}
-			if err := json.Unmarshal(l.Properties().Values[savedKey(caller(ctx), in.Name)], &out.Body); err != nil {
+			if err := json.Unmarshal(l.Properties().Values[savedKey(ownerKey(ctx), in.Name)], &out.Body); err != nil {
 				return nil, failure(errs.New(errs.NotFound, "there is no saved query %q", in.Name))
 			}
 			return out, nil
@@ -98,7 +95,7 @@ func registerSaved(api huma.API, l log.Log) {
 }
 
 func changeSaved(ctx context.Context, l log.Log, name string, value []byte) error {
-	key, all := savedKey(caller(ctx), name), savedKey(caller(ctx), "")
+	key, all := savedKey(ownerKey(ctx), name), savedKey(ownerKey(ctx), "")
 	return l.ChangeProperties(ctx, func(p *log.Properties) (map[string][]byte, error) {
 		_, known := p.Values[key]
 		if value == nil && !known {

@@ -86,6 +86,7 @@ func (d *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	v, client := d.visit(r)
 	ctx := access.WithClient(r.Context(), client)
+	d.o.Gate.CatchUp(ctx)
 	err := d.foreign(r, v)
 	if _, own := d.own.Handler(r); err == nil && (own == "POST /v1/login" || own == "POST /v1/logout" && d.cookie(r) != "") { // both replace an invalid cookie
 		d.admitted.ServeHTTP(w, r.WithContext(withVisitor(ctx, visitor{visit: v})))
@@ -115,6 +116,7 @@ func (d *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if who.by == "session" && who.session.age() > renewAfter {
 		d.setCookie(w, r, d.o.Sessions.issue(ctx, who.session, who.role))
 	}
+	ctx = access.WithStorageKey(ctx, who.role)
 	w, r, stop := d.rechecked(w, r.WithContext(access.WithRole(withVisitor(ctx, who), who.role.Name)), who)
 	defer stop()
 	d.admitted.ServeHTTP(w, r)

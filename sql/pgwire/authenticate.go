@@ -50,6 +50,7 @@ func (c *conn) authenticate(ctx context.Context, name string) (*access.Role, err
 		gate.Failed(v, access.ErrClear)
 		return nil, c.fatal(access.ErrClear)
 	}
+	gate.CatchUp(ctx)
 	if !c.untrusted {
 		if err := gate.RefuseUnknown(v); err != nil {
 			return nil, c.fatal(err)

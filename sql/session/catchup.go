@@ -24,7 +24,11 @@ func (s *Session) catchUp(ctx context.Context, p *prepared) error {
 	}
 	defines := p.plan.ChangesCatalog() && p.plan.Input() == nil
 	if !defines && !s.db.o.Standby && s.readsLatest(p) { // A follower's confirmation covers all topics.
-		if err := s.catchUpWithInputs(ctx, p.footprint()); err != nil {
+		reads := p.footprint()
+		if s.fixesSnapshot(p) {
+			reads = &footprint{isOpen: true}
+		}
+		if err := s.catchUpWithInputs(ctx, reads); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -76,7 +77,13 @@ func footprintOf(st plan.Statement, callsRoutines, expandsView bool) footprint {
 
 // readsLatest reports whether a statement must see the writes that others have had acknowledged since the session's last statement.
 func (s *Session) readsLatest(p *prepared) bool {
-	return s.parsedSettings().Latest && !s.hasSnapshot() && s.reader.Fixed() == nil && (p == nil || !p.footprint().isLocal)
+	return s.parsedSettings().Latest && !s.hasSnapshot() && s.reader.Fixed() == nil && (p == nil || !p.footprint().isLocal || s.fixesSnapshot(p))
+}
+
+// fixesSnapshot reports whether the later statements of the transaction will read the snapshot that a statement takes, whatever they read.
+func (s *Session) fixesSnapshot(p *prepared) bool {
+	level, _ := s.transactionMode("transaction_isolation")
+	return p.plan.TakesSnapshot() && isolation(level) != txn.ReadCommitted
 }
 
 // needsConfirmation reports whether a statement must wait for confirm. p is nil if it could not be planned, perhaps for lack of a definition.

@@ -54,7 +54,13 @@ var features = []feature{
 		x.expect("1999|1", "SELECT * FROM @_count, @_slow")
 	}},
 	{name: "reads of other connections", run: readsOfOtherConnections},
+	{name: "snapshots of transactions", run: snapshotsOfTransactions},
+	{name: "logins", run: loginsAfterChangesOfRoles},
 	{name: "binary keys", run: binaryKeys},
+	{name: "keys with two readings", run: keysWithTwoReadings},
+	{name: "refusing faults", refusals: map[string]string{kafkaFollower: "not supported with --brokers", shards: "not supported with --brokers"}, run: func(x *trial) {
+		x.write("CREATE TABLE @ (n int) WITH (append_only, on_fault = 'refuse')")
+	}},
 	{name: "sequences", run: func(x *trial) {
 		x.write("CREATE TABLE @ (id serial PRIMARY KEY)", "INSERT INTO @ DEFAULT VALUES", "INSERT INTO @ DEFAULT VALUES")
 		x.expect("1\n2", "SELECT id FROM @ ORDER BY id")

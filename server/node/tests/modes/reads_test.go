@@ -2,8 +2,10 @@ package modes_test
 
 import (
 	"fmt"
+	"net/http"
 	"strconv"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -51,4 +53,53 @@ func binaryKeys(x *trial) {
 	// A binary key that names another value only chooses the partition.
 	fixture.Send(x.t, producer, record("@_text", "\x00\x00\x00\x07", `{"id": 1234}`), record("@_text", "1235", `{}`), record("@_text", "1234", ""))
 	x.expect("1235", "SELECT id FROM @_text")
+}
+
+func keysWithTwoReadings(x *trial) {
+	x.write("CREATE TABLE @ (id text PRIMARY KEY)", `INSERT INTO @ VALUES ('ann'), ('"ann"'), ('bo')`)
+	producer := fixture.NewKafkaClient(x.t, x.brokers[0], kgo.UnknownTopicRetries(-1))
+	fixture.Send(x.t, producer, &kgo.Record{Topic: x.name, Key: []byte(`"bo"`)})
+	x.expect("2", "SELECT count(*) FROM @")
+	for range 2 {
+		fixture.Send(x.t, producer, &kgo.Record{Topic: x.name, Key: []byte(`"ann"`)})
+	}
+	x.expect("2|2", "SELECT count(*), (SELECT count(*) FROM @__rejected) FROM @")
+	x.produce("cy", `{}`)
+	fixture.Send(x.t, producer, &kgo.Record{Topic: x.name, Key: []byte(`"ann"`)})
+	x.expect("ann\ncy", "SELECT id FROM @ ORDER BY id")
+}
+
+// The first statement reads no relation, and still takes the snapshot.
+func snapshotsOfTransactions(x *trial) {
+	x.write("CREATE TABLE @ (id int PRIMARY KEY, n int)")
+	producer := fixture.NewKafkaClient(x.t, x.brokers[0], kgo.UnknownTopicRetries(-1), kgo.ProducerLinger(0))
+	for _, p := range []*nodetest.Process{x.writer, x.reader} {
+		reader := p.Connect(x.t)
+		for n := range 20 {
+			nodetest.Exec(x.t, reader, "BEGIN ISOLATION LEVEL REPEATABLE READ")
+			fixture.Send(x.t, producer, &kgo.Record{Topic: x.name, Key: []byte("1"), Value: fmt.Appendf(nil, `{"n": %d}`, n)})
+			nodetest.Exec(x.t, reader, "SELECT set_config('app.user', 'ann', true)")
+			nodetest.Expect(x.t, reader, x.expand("SELECT n FROM @"), strconv.Itoa(n))
+			nodetest.Exec(x.t, reader, "COMMIT")
+		}
+	}
+}
+
+func loginsAfterChangesOfRoles(x *trial) {
+	writer := x.writer.Connect(x.t)
+	nodetest.Exec(x.t, writer, "CREATE ROLE visitor")
+	for n := range 80 {
+		option, overSQL := []string{"LOGIN", "NOLOGIN"}[n%2], n%4 < 2
+		nodetest.Exec(x.t, writer, "ALTER ROLE visitor "+option)
+		isAdmitted := false
+		if !overSQL {
+			status, _ := fixture.Ask("visitor:@"+x.reader.HTTP, "GET", "/v1/me", "")
+			isAdmitted = status == http.StatusOK
+		} else if c, err := pgx.Connect(x.t.Context(), "postgres://visitor@"+x.reader.PG+"/miracledb?sslmode=disable"); err == nil {
+			isAdmitted = c.Close(x.t.Context()) == nil
+		}
+		if isAdmitted != (option == "LOGIN") {
+			x.t.Fatalf("after %s, the login over SQL (%v) is admitted: %v", option, overSQL, isAdmitted)
+		}
+	}
 }
