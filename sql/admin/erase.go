@@ -53,6 +53,9 @@ func (p *Procedures) eraseKey(args []row.Value) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
+	if err := p.refuseTriggers(w.Relation); err != nil {
+		return row.Null, err
+	}
 	key, err := p.parseKey(w.Relation, args[1])
 	if err != nil {
 		return row.Null, err
@@ -173,6 +176,9 @@ func (p *Procedures) findCopies(ctx context.Context, w *write.Table, erasures []
 		for _, name := range p.o.Purges.Backups() {
 			e.NoteUnreached("backup", name)
 		}
+	}
+	if err := p.noteFormerKeys(ctx, w.Relation, byDigest); err != nil {
+		return nil, err
 	}
 	return byDigest, p.findRecords(ctx, w, byDigest)
 }

@@ -50,6 +50,35 @@ func (p *Procedures) eraseCascaded(ctx context.Context, rel *catalog.Relation, e
 	return nil
 }
 
+// refuseTriggers fails if a DELETE from a relation could fire a trigger, also through its foreign keys. An erasure runs none, because a
+// trigger may copy the row, and it must not pass one in silence.
+func (p *Procedures) refuseTriggers(rel *catalog.Relation) error {
+	refuse := func(on *catalog.Relation, event catalog.Event) error {
+		t := on.FiringTrigger(event, false)
+		if t == nil {
+			return nil
+		}
+		return errs.SQL(codes.FeatureNotSupported, "erase_key cannot run trigger %q on %q", t.Name, on.Name).
+			WithHint("Disable the trigger for the erasure, with ALTER TABLE ... DISABLE TRIGGER.")
+	}
+	deleted := []*catalog.Relation{rel}
+	for i := 0; i < len(deleted); i++ {
+		if err := refuse(deleted[i], catalog.OnDelete); err != nil {
+			return err
+		}
+		for child, fk := range rows.Referring(p.s.Catalog(), deleted[i]) {
+			if setsColumns(fk.OnDelete) {
+				if err := refuse(child, catalog.OnUpdate); err != nil {
+					return err
+				}
+			} else if fk.OnDelete == catalog.Cascade && !slices.ContainsFunc(deleted, func(r *catalog.Relation) bool { return r.ID == child.ID }) {
+				deleted = append(deleted, child)
+			}
+		}
+	}
+	return nil
+}
+
 func setsColumns(a catalog.Action) bool { return a == catalog.SetNull || a == catalog.SetDefault }
 
 // erasedKeys returns the digests of the keys that the transaction has erased.
@@ -103,8 +132,10 @@ func (p *Procedures) eraseDeleted(ctx context.Context, rel *catalog.Relation, ca
 	if err := p.record(ctx, w.Relation, erasures, false); err != nil {
 		return err
 	}
-	for _, c := range erasures[0].Unreached { // They follow from the table, and not from the key.
-		cause.NoteUnreached(c.Kind, c.Name)
+	for _, e := range erasures {
+		for _, c := range e.Unreached {
+			cause.NoteUnreached(c.Kind, c.Name)
+		}
 	}
 	return nil
 }

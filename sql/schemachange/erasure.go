@@ -54,6 +54,11 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 	for _, to := range targets {
 		e.NoteUnreached(to.Kind, to.Name)
 	}
+	for _, view := range d.formerReaders(rel) {
+		if _, isListed := kept[view.ID]; !isListed {
+			derived, kept[view.ID] = append(derived, view), d.keptAs(view)
+		}
+	}
 	for _, r := range derived {
 		if kept[r.ID] != "" {
 			keepInputs(snap, r, kept)
@@ -86,6 +91,25 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 	}
 	e.ID, e.Role = d.id(), s.who().Role.Name
 	return d.add(&catalog.Record{ID: e.ID, Erasure: e})
+}
+
+// formerReaders returns the relations whose past may have rows of a relation because an earlier definition has read it, and those that are
+// computed from them. A view that an erasure has computed again since then has lost that past.
+func (d *definer) formerReaders(rel *catalog.Relation) []*catalog.Relation {
+	snap := d.s.snapshot()
+	hasPast := func(view *catalog.Relation) bool {
+		until, hasRead := view.FormerSources[rel.Topic]
+		if committed, ok := d.s.db.o.Catalog.Current().ByID(cmp.Or(view.Replaces, view.ID)); view.Since.IsZero() && ok { // The transaction has replaced it.
+			_, hadRead := committed.FormerSources[rel.Topic]
+			return hadRead || slices.ContainsFunc(d.s.db.o.Catalog.Current().WithSources(committed), func(r *catalog.Relation) bool { return r.Topic == rel.Topic })
+		}
+		_, later := d.s.db.o.Catalog.SplitErasures(until)
+		return hasRead && !slices.ContainsFunc(later, func(e *catalog.Erasure) bool { return slices.Contains(e.Views, view.ID) })
+	}
+	views := slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool { return r.Kind != catalog.MaterializedView || !hasPast(r) })
+	return slices.DeleteFunc(snap.Relations(), func(r *catalog.Relation) bool {
+		return !slices.ContainsFunc(snap.WithSources(r), func(in *catalog.Relation) bool { return slices.Contains(views, in) })
+	})
 }
 
 // RecordSkipped adds erasures to the transaction that a restore cannot repeat.

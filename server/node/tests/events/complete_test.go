@@ -1,6 +1,7 @@
 package events_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -82,4 +83,56 @@ func TestASubscriberWithRowsOfAStreamIsToldOfAnErasure(t *testing.T) {
 	nodetest.Exec(t, c, "SELECT erase_key('e', '"+erased+"')")
 	fixture.AwaitLine(t, holder, "must_resnapshot")
 	fixture.AwaitLine(t, fixture.SubscribeEvents(t, s.HTTP, "relation=e&from="+token), "must_resnapshot")
+}
+
+func TestAnErasureNamesTheFormerKeyOfItsRow(t *testing.T) {
+	_, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE p (id int PRIMARY KEY, mail text) WITH (partitions = 3)", "INSERT INTO p SELECT generate_series(1, 5)",
+		"UPDATE p SET id = 10 WHERE id = 1", "UPDATE p SET mail = 'new'", "DELETE FROM p WHERE id = 2")
+	const outcome = "SELECT s->'complete', s->'unreached'->0->>'kind' IS NOT DISTINCT FROM 'former key' FROM erasure_status(%s) s"
+	for _, one := range []struct{ erasure, want string }{
+		{"SELECT erase_key('p', 3)", "true|f"},
+		{"SELECT erase_key('p', 10)", "false|t"},
+		{"SELECT erase_key('p', 10)", "false|t"},
+		{"SELECT erase_key('p', 1)", "true|f"},
+		{"SELECT erase_key('p', 10)", "true|f"},
+		{"WITH moved AS (UPDATE p SET id = 40 WHERE id = 4) SELECT 1", ""},
+		{"SELECT erase_key('p', 40)", "false|t"},
+	} {
+		if id := nodetest.Text(t, c, one.erasure); one.want != "" {
+			awaitErasure(t, c, id)
+			nodetest.Expect(t, c, fmt.Sprintf(outcome, id), one.want)
+		}
+	}
+	nodetest.Exec(t, c, "BEGIN", "UPDATE p SET id = 50 WHERE id = 5")
+	id := nodetest.Text(t, c, "SELECT erase_key('p', 50)")
+	nodetest.Exec(t, c, "COMMIT")
+	awaitErasure(t, c, id)
+	nodetest.Expect(t, c, fmt.Sprintf(outcome, id), "false|t")
+}
+
+func TestAnErasureReachesThePastOfAViewThatHasMovedOn(t *testing.T) {
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE p (id int PRIMARY KEY, mail text); CREATE TABLE q (LIKE p INCLUDING ALL)", "INSERT INTO p VALUES (1, '"+erased+"')",
+		"CREATE MATERIALIZED VIEW direct AS TABLE p", "CREATE MATERIALIZED VIEW above AS TABLE direct",
+		"CREATE VIEW plain AS TABLE p", "CREATE MATERIALIZED VIEW indirect AS TABLE plain")
+	nodetest.Expect(t, c, "SELECT count(*) FROM above, indirect", "1")
+	before := s.Log.End()
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW direct AS TABLE q", "CREATE OR REPLACE VIEW plain AS TABLE q")
+	s.Stop(t)
+	s = nodetest.StartOn(t, s.Data)
+	c = s.Connect(t)
+	id := nodetest.Text(t, c, "SELECT erase_key('p', 1)")
+	awaitErasure(t, c, id)
+	nodetest.Expect(t, c, outcomeOf(id), "true|true|")
+	nodetest.Exec(t, c, fmt.Sprintf("SET miracledb.as_of = '%v'", before))
+	for _, view := range []string{"direct", "above", "indirect"} {
+		if rows := fixture.Outcome(t, c, "TABLE "+view); strings.Contains(rows, erased) {
+			t.Errorf("the past of %s has %s", view, rows)
+		}
+	}
+	s.Stop(t)
+	if found := filesWith(t, s.Data, erased); found != nil {
+		t.Errorf("the erased row is in %v", found)
+	}
 }
