@@ -134,7 +134,7 @@ func TestSignatures(t *testing.T) {
 // ours are the functions that PostgreSQL does not have.
 var ours = map[string]bool{"time_bucket": true, "downsample": true, "first": true, "last": true, "approx_percentile": true,
 	"approx_count_distinct": true, "percentile_agg": true, "exact_percentile_agg": true, "hyperloglog": true, "rollup": true, "distinct_count": true,
-	"create_restore_point": true, "verify_view": true, "verify_subscription": true, "resync_table": true, "replay_dead_letters": true, "discard_dead_letters": true,
+	"create_restore_point": true, "verify_view": true, "remove_events": true, "reprocess": true, "verify_subscription": true, "resync_table": true, "replay_dead_letters": true, "discard_dead_letters": true,
 	"expect_no_events": true, "erase_key": true, "erasure_status": true, "erasures": true,
 	"check_relation": true, "repair_relation": true, "table_transactions": true, "undo_transaction": true, "undo_table": true, "undo_tables": true,
 	"pg_stat_statements_reset": true}
