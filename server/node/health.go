@@ -229,7 +229,7 @@ func (n *Node) definitionAlarms(s *version.Status, v httpapi.Viewer) (alarms []h
 	if rel.Since.IsZero() { // Its definition has not committed.
 		return alarms
 	}
-	if schemachange.NeedsCorrection(rel, n.Catalog.Current()) {
+	if schemachange.NeedsCorrection(rel) {
 		raise("warning", fmt.Sprintf("view %q follows the rules of an earlier release, which this one has corrected, and could not be computed again", rel.Name),
 			"Its rows may be wrong. Create a view with the same query beside it, and drop this one.")
 	}

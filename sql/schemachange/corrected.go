@@ -70,25 +70,10 @@ func (d *definer) raised(ctx context.Context, rel *catalog.Relation) (*catalog.R
 	return next, nil
 }
 
-// NeedsCorrection reports whether a materialized view of an earlier release may have other rows than today's rules give. The rows of a view
-// from before catalog.WatermarkSemantics may be wrong in ways that no plan shows.
-func NeedsCorrection(view *catalog.Relation, snap *catalog.Snapshot) bool {
-	if view.Kind != catalog.MaterializedView || view.PartOf != 0 || view.Semantics >= catalog.ExactSemantics {
-		return false
-	}
-	if view.Semantics < catalog.WatermarkSemantics {
-		return true
-	}
-	current := clone(view)
-	current.Semantics = catalog.ExactSemantics
-	was, oldErr := ViewQuery(view, snap)
-	is, err := ViewQuery(current, snap)
-	if oldErr != nil || err != nil { // A view that cannot be bound has an alarm of its own.
-		return false
-	}
-	differs := plan.Format(was, nil) != plan.Format(is, nil)
-	plan.WalkAll(is, func(e expr.Expr, _ int) { differs = differs || expr.CallsHash(e) })
-	return differs
+// NeedsCorrection reports whether a relation is a materialized view from before catalog.WatermarkSemantics. Its rows may be wrong in ways that
+// no plan shows.
+func NeedsCorrection(view *catalog.Relation) bool {
+	return view.Kind == catalog.MaterializedView && view.PartOf == 0 && view.Semantics < catalog.WatermarkSemantics
 }
 
 // CorrectViews has the materialized views that need a correction computed again under today's rules, in their places. It leaves alone a view
@@ -97,7 +82,7 @@ func (s *Changer) CorrectViews(ctx context.Context) error {
 	for _, view := range innermostFirst(s.db.o.Catalog.Current().Relations()) {
 		all := s.db.o.Catalog.Current()
 		view, _ = all.ByID(view.ID)
-		isOld := view.Semantics < s.db.chooseMapping() && NeedsCorrection(view, all)
+		isOld := view.Semantics < s.db.chooseMapping() && NeedsCorrection(view)
 		expires := func(source *catalog.Relation) bool { return source != view && source.Expires() }
 		if !isOld || view.DefinedByPast() || view.AppendOnly || slices.ContainsFunc(all.WithSources(view), expires) {
 			continue

@@ -17,10 +17,10 @@ import (
 // caller's goroutine. The result missing counts the computed rows that are not stored, and the result extra counts the stored rows that
 // were not computed. Verify refuses a view whose rows do not follow from the current rows of its inputs.
 func (o *Env) Verify(ctx context.Context, at *version.Version, rel *catalog.Relation) (missing, extra int64, err error) {
-	// The rows must be right by today's rules. Only closed windows belong to the rules under which their watermarks have moved.
+	// The rows must be right by the corrected rules. Only closed windows belong to the rules under which their watermarks have moved.
 	if !rel.Final && rel.PartOf == 0 && !rel.Staged() {
 		current := *rel
-		current.Semantics = catalog.CurrentMapping
+		current.Semantics = max(rel.Semantics, catalog.WatermarkSemantics)
 		rel = &current
 	}
 	v := new(view).open(o, rel, at.Catalog)

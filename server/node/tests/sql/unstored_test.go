@@ -46,11 +46,10 @@ func TestWindowsWaitForPartners(t *testing.T) {
 	nodetest.Expect(t, c, "SELECT shown, clicked FROM rate ORDER BY b", "1|1\n1|0")
 }
 
-// A stored maximum cannot fall when the finer tier revises the row that it came from.
-func TestRetractedExtremeFailsTheView(t *testing.T) {
+// The finer tier keeps its expired groups for a maximum of means, so the replacement is computed from all of them, and its maximum can fall.
+func TestAReplacedExtremeFallsWithItsRow(t *testing.T) {
 	t.Parallel()
 	s := nodetest.Start(t)
-	s.ExemptFromReplay("coarse") // a replay loses nothing
 	c := s.Connect(t)
 	const coarse = "MATERIALIZED VIEW coarse AS SELECT time_bucket('100 years', ts) ts, max(a) FROM fine"
 	nodetest.Exec(t, c, "CREATE TABLE s (ts timestamptz, v int) WITH (append_only)",
@@ -60,5 +59,5 @@ func TestRetractedExtremeFailsTheView(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE OR REPLACE "+coarse+" WHERE a > 0 GROUP BY 1", "INSERT INTO s VALUES ('2090-01-01', 100)")
 	nodetest.Expect(t, c, "SELECT max::int FROM coarse", "100")
 	nodetest.Exec(t, c, "INSERT INTO s VALUES ('2090-01-01', 0)")
-	nodetest.Refused(t, c, "TABLE coarse", "55000")
+	nodetest.Expect(t, c, "SELECT max::int FROM coarse", "50")
 }
