@@ -7,6 +7,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
@@ -71,7 +72,9 @@ func (d *definer) followOwnKeys(rel *catalog.Relation) error {
 	}
 	rel.Mapping = s.db.chooseMapping()
 	options, _, err := ingest.KeyOptions(s.session.Context(), s.db.o.Log, t, rel)
-	if format := options[mapping.KeyFormat]; format == "binary" || format == "string" {
+	// Any key is a binary one of a text or a bytea, even one with a schema.
+	isNumber := slices.Contains([]row.Kind{row.KindInt, row.KindFloat, row.KindNumeric}, row.KindOf(rel.Columns[rel.Key[0]].Type.OID))
+	if format := options[mapping.KeyFormat]; format == "binary" && isNumber || format == "string" {
 		s.notice(codes.SuccessfulCompletion, "table %q gets key_format = '%s', which the records of topic %q follow", rel.Name, format, t.Name)
 		rel.Options = maps.Collect(maps.All(rel.Options))
 		rel.Options[mapping.KeyFormat] = format
