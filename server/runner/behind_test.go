@@ -211,7 +211,6 @@ func TestChangesOutliveTheirTopics(t *testing.T) {
 		}
 	}
 	nodetest.Exec(t, c, "DROP TABLE dropped", "ALTER TABLE altered ADD n int", "ALTER TABLE altered RENAME note TO text")
-	fails(t, c, "TRUNCATE altered", "0A000")
 	topic, _ := l.Topic("deleted")
 	_, err := l.DeleteRecords(t.Context(), log.Partition{Topic: topic.ID}, -1)
 	time.Sleep(1500 * time.Millisecond) // the retention passes

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/simulation/machine"
 )
 
@@ -26,8 +27,16 @@ func (r *run) breakView(o Operation) error {
 	if err != nil {
 		return r.judge("finding "+name, err)
 	}
-	id, _ := strconv.Atoi(rows[0]["id"])
-	s.failingView.Store(uint32(id))
+	oid, _ := strconv.Atoi(rows[0]["id"])
+	err = s.current.withNode(func(_ context.Context, n *node.Node) error {
+		if view, ok := n.Catalog.Current().ByOID(delta.RelationID(oid)); ok {
+			s.failingView.Store(uint32(view.ID))
+		}
+		return nil
+	})
+	if err != nil {
+		return r.judge("finding "+name, err)
+	}
 	r.disturbed = true
 	if err := r.writeSQL(Operation{Words: []string{"click(1,1,12)", "click(1,9,40)", "reading(3)"}}); err != nil {
 		return err

@@ -62,7 +62,7 @@ func TestRevisionsInSQL(t *testing.T) {
 		"DELETE FROM e":                                        "0A000",
 		"ALTER TABLE e DROP id":                                "0A000",
 		"ALTER TABLE e ALTER k DROP NOT NULL":                  "0A000",
-		"ALTER TABLE e ALTER n TYPE text":                      "0A000",
+		"ALTER TABLE e ALTER k TYPE text USING upper(k)":       "0A000",
 		"ALTER TABLE e SET (retention = '1 day')":              "0A000",
 		"CREATE TABLE x (k int) WITH (append_only, key = 'y')": "42703",
 	} {

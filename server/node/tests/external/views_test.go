@@ -81,7 +81,9 @@ func TestTierResumesOverKafka(t *testing.T) {
 	s.exec("ALTER TABLE cpu SET (retention = '1 day')")
 	s.kafka.Produce("cpu", "", `{"ts":"`+time.Now().Format(time.RFC3339)+`","v":0}`)
 	nodetest.Refused(t, s.sql, "SELECT total FROM hours", "55000")
-	s.exec("CREATE OR REPLACE " + fmt.Sprintf(tier, "12 / (v + 2)"))
+	replace := "CREATE OR REPLACE " + fmt.Sprintf(tier, "12 / (v + 2)")
+	nodetest.Refused(t, s.sql, replace, "55000") // The stored groups may lack rows on which the query has failed.
+	s.exec(strings.Replace(replace, " AS SELECT", " WITH (discard_expired) AS SELECT", 1))
 	s.expect("SELECT total FROM hours ORDER BY time_bucket", "12\n6")
 	s.Stop(t)
 	checkpoints, _ := filepath.Glob(filepath.Join(s.config.Data, "circuits", "*", "*.circuit"))

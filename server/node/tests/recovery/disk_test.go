@@ -54,7 +54,8 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 				CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM big; CREATE ROLE reader; GRANT SELECT ON big TO reader`, loadBig, "INSERT INTO child VALUES (1)",
 				"ALTER TABLE big SET (keep_topic = false)", "ALTER TABLE child SET (keep_topic = false)", "CREATE TABLE kept AS SELECT 1 AS id")
 			fixture.AwaitBallast(t, s.Data)
-			if err := flushStores(s); err != nil {
+			// Purge moves the rows out of level 0, as those of a large table are. Pebble leaves the files of that level to its next compaction.
+			if err := errors.Join(flushStores(s), s.Tables.Purge(t.Context())); err != nil {
 				t.Fatal(err)
 			}
 			disk.KeepFull(t, tc.left)
