@@ -576,15 +576,15 @@ func TestTiersTakeHiddenRowsTogether(t *testing.T) {
 func TestNewTiersOverHiddenStoredRows(t *testing.T) {
 	for _, isEvicted := range []bool{false, true} {
 		config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Spill: node.Spill{State: isEvicted}}
-		const hours = "MATERIALIZED VIEW hours AS SELECT time_bucket('1 hour', at) AS at, count(DISTINCT k) AS n FROM e WHERE k <> %d GROUP BY 1"
+		const hours = "MATERIALIZED VIEW hours %s AS SELECT time_bucket('1 hour', at) AS at, count(DISTINCT k) AS n FROM e WHERE k <> %d GROUP BY 1"
 		s := nodetest.StartWith(t, config)
-		nodetest.Exec(t, latest(t, s), "CREATE TABLE e (k int, at timestamptz) WITH (append_only, retention = '1 hour')", fmt.Sprintf("CREATE "+hours, -1),
+		nodetest.Exec(t, latest(t, s), "CREATE TABLE e (k int, at timestamptz) WITH (append_only, retention = '1 hour')", fmt.Sprintf("CREATE "+hours, "", -1),
 			"INSERT INTO e SELECT i, now() FROM generate_series(1, 5) i", "TABLE hours")
 		s.Stop(t)
 		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(5*time.Hour), 20*time.Millisecond
 		c := latest(t, nodetest.StartWith(t, config))
 		nodetest.Eventually(t, c, "SELECT count(*) FROM e", "0")
-		nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+hours, -2), "ALTER MATERIALIZED VIEW hours SET (retention = '2 hours')")
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE OR REPLACE "+hours, "WITH (discard_expired)", -2), "ALTER MATERIALIZED VIEW hours SET (retention = '2 hours')")
 		nodetest.Eventually(t, c, "SELECT count(*) FROM hours", "0")
 		for _, name := range []string{"days", "dates"} {
 			nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW "+name+" AS SELECT time_bucket('1 day', at) AS at, sum(n) AS n FROM hours GROUP BY 1")

@@ -224,13 +224,13 @@ func (r *run) flush(o Operation) error {
 }
 
 // loseCheckpoint ends a single node, and removes the saved state of its views. It leaves out the runs in which the manual lets a view fail then:
-// those with a temporal join. A member of a cluster would not compute its final views again.
+// those with a temporal join or a census. A member of a cluster would not compute its final views again.
 func (r *run) loseCheckpoint(o Operation) error {
 	if err := r.check(Operation{}); err != nil {
 		return err
 	}
 	s := r.servers[0]
-	if len(r.servers) > 1 || len(r.swappedSchemas) > 0 || r.model.worlds[0].of("definitions")[lookupView] != nil {
+	if len(r.servers) > 1 || len(r.swappedSchemas) > 0 || r.censusStage > 0 || r.model.worlds[0].of("definitions")[lookupView] != nil {
 		return nil
 	}
 	if o.has("kill") {
