@@ -64,7 +64,11 @@ func TestPackage(t *testing.T) {
 	if os.Getuid() != 0 || exec.Command("unshare", "--mount", "true").Run() != nil {
 		t.Skip("the rest needs to be root, with mounts of its own")
 	}
-	libraries, err := exec.Command("ldd", filepath.Join(root, "usr/bin/miracledb")).Output()
+	// The package depends on Debian's libraries, and not on those of the compiler that has built it.
+	debian, _ := filepath.Glob("/usr/lib/*-linux-gnu")
+	ldd := exec.Command("ldd", filepath.Join(root, "usr/bin/miracledb"))
+	ldd.Env = append(os.Environ(), "LD_LIBRARY_PATH="+strings.Join(debian, ":"))
+	libraries, err := ldd.Output()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,6 +36,7 @@ func NewAuthority(t testing.TB) *Authority {
 	a.key = a.newKey()
 	a.File = filepath.Join(a.dir, "ca.pem")
 	a.write(a.File, "CERTIFICATE", a.sign(a.cert, &a.key.PublicKey))
+	a.cert = a.parsed() // Only this has the key's identifier, which Python requires in each issued certificate.
 	return a
 }
 
