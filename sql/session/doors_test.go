@@ -152,7 +152,8 @@ func httpReads(t *testing.T, s *nodetest.Server, role, relation string) bool {
 
 func httpWrites(t *testing.T, s *nodetest.Server, role, relation string) bool {
 	status, text := ask(t, s, role, http.MethodPost, "/v1/append", `{"records":[{"topic":"`+relation+`","key":"78","value":{"id":78}}]}`)
-	return permitted(t, status, text)
+	// An identity that is GENERATED ALWAYS refuses the value of a role that may write.
+	return strings.Contains(text, "428C9") || permitted(t, status, text)
 }
 
 func socketReads(t *testing.T, s *nodetest.Server, role, relation string) bool {

@@ -111,8 +111,9 @@ func TestViewKeepsOnlyTheSettingsThatItReads(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "SET DateStyle = DMY", "CREATE TABLE t (id int PRIMARY KEY, s text)",
-		"CREATE MATERIALIZED VIEW v AS SELECT to_date(s, 'DD/MM/YYYY') AS a, date '01/02/2026' + id AS b FROM t")
+		"CREATE MATERIALIZED VIEW v AS SELECT to_date(s, 'DD/MM/YYYY') AS a FROM t", "CREATE MATERIALIZED VIEW literal AS SELECT date '01/02/2026' + id AS b FROM t")
 	nodetest.Expect(t, c, "SELECT reloptions IS NULL FROM pg_class WHERE relname = 'v'", "t")
+	nodetest.Expect(t, c, "SELECT reloptions FROM pg_class WHERE relname = 'literal'", "{date_order=dmy}") // A replacement must read it alike.
 	nodetest.Refused(t, c, "CREATE MATERIALIZED VIEW w WITH (date_order = 'ydm') AS TABLE t", "22023")
 	nodetest.Refused(t, c, "ALTER MATERIALIZED VIEW v SET (date_order = 'dmy')", "0A000")
 	nodetest.Exec(t, c, "BEGIN", "CREATE MATERIALIZED VIEW w WITH (date_order = 'ymd') AS SELECT s::date FROM t")
