@@ -24,10 +24,10 @@ func (p *Procedures) ownedWhole(function string, args []row.Value, kinds ...cata
 	switch {
 	case err != nil:
 		return nil, err
-	case !slices.Contains(kinds, rel.Kind) || rel.Temporary() || rel.PartOf != 0:
-		return nil, errs.SQL(codes.WrongObjectType, "%s does not apply to %s %q", function, rel.Kind, rel.Name)
 	case !p.s.Subject().Owns(&rel.Access):
 		return nil, errs.SQL(codes.InsufficientPrivilege, "must be owner of %s %s", rel.Kind.Word(), rel.Name)
+	case !slices.Contains(kinds, rel.Kind) || rel.Temporary() || rel.PartOf != 0:
+		return nil, errs.SQL(codes.WrongObjectType, "%s does not apply to %s %q", function, rel.Kind, rel.Name)
 	}
 	return rel, p.s.Subject().MayAllRows(p.s.Catalog(), rel, catalog.Select)
 }
