@@ -36,7 +36,7 @@ func startProxy(t *testing.T, target string) *s3Proxy {
 		t.Fatal(err)
 	}
 	transport := &http.Transport{}
-	p := &s3Proxy{next: &httputil.ReverseProxy{Transport: transport, Director: func(r *http.Request) { r.URL.Scheme, r.URL.Host = u.Scheme, u.Host }}}
+	p := &s3Proxy{next: &httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = u.Scheme, u.Host }}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if f := p.fault.Load(); f == nil || !(*f)(w, r) {
 			p.next.ServeHTTP(w, r)

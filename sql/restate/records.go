@@ -151,7 +151,8 @@ func (c *cursor) find(ctx context.Context, offset int64) (_ record.Record, found
 	}
 	for c.it.Next() {
 		r := c.it.Record()
-		if c.next = r.Offset + 1; r.Offset >= offset {
+		c.next = r.Offset + 1
+		if r.Offset >= offset {
 			return r, r.Offset == offset, nil
 		}
 	}

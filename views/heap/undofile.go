@@ -101,7 +101,7 @@ func (b *Batch) putUndo(key, value []byte) error {
 	b.pendingBlockBytes += len(value)
 	// The frame is a checksum of all that follows it, the compressed length in four bytes, and the compressed block.
 	b.frames = append(b.frames, make([]byte, frameHeader+s2.MaxEncodedLen(len(value)))...)
-	size := len(s2.Encode(b.frames[start+frameHeader:], value))
+	size := len(s2.Encode(b.frames[start+frameHeader:], value)) //lint:ignore SA1019 Undo files are stored in this format.
 	b.frames = b.frames[:start+frameHeader+size]
 	binary.BigEndian.PutUint32(b.frames[start+4:], uint32(size))
 	binary.BigEndian.PutUint32(b.frames[start:], crc32.ChecksumIEEE(b.frames[start+4:]))

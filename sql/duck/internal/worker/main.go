@@ -30,7 +30,7 @@ type process struct {
 
 // Main is the life of the child: it serves the control socket fd until the parent is gone, and exits.
 func Main(fd int) {
-	if err := serve(fd); err != nil && err != io.EOF {
+	if err := serve(fd); err != io.EOF {
 		fmt.Fprintln(os.Stderr, "analytical engine:", err)
 		os.Exit(1)
 	}
