@@ -101,7 +101,7 @@ func stable(ctx context.Context, l log.Log, p log.Partition, from, end int64) (i
 }
 
 // IsFromSQL reports whether the append with the sequence of at is a SQL commit. The append may be from an earlier epoch than at. One that is
-// no longer in the log's history counts as a producer's.
+// outside the log's history counts as a producer's.
 func IsFromSQL(ctx context.Context, l log.Log, at log.Position) (bool, error) {
 	for epoch := at.Epoch; epoch > 0; epoch-- {
 		entries, err := l.ReadFrom(ctx, log.Position{Epoch: epoch, Sequence: at.Sequence - 1}, 1)

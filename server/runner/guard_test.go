@@ -271,7 +271,7 @@ func TestAStoppedTierResumes(t *testing.T) {
 	nodetest.Exec(t, c, "SET miracledb.read = stale")
 	answers(t, c, "SELECT state, (SELECT count FROM copy ORDER BY at LIMIT 1) FROM miracledb_views WHERE name = 'tier'", "stopped|1")
 	nodetest.Exec(t, c, "SET miracledb.read = latest")
-	fails(t, c, fmt.Sprintf(tier, "id::text"), "55000") // The stored row of the first day could take no more events.
+	fails(t, c, fmt.Sprintf(tier, "id::text"), "55000") // The stored row of the first day cannot take further events.
 	nodetest.Exec(t, c, strings.Replace(fmt.Sprintf(tier, "id::text"), " AS ", " WITH (discard_expired) AS ", 1), "INSERT INTO s VALUES ('2024-01-02', 1)")
 	answers(t, c, "TABLE copy ORDER BY 1", "2024-01-01|1|4001\n2024-01-02|20001|1")
 }

@@ -166,7 +166,7 @@ func (m Migration) judgeRoutines(view *catalog.Relation) (verdict Verdict) {
 	return verdict
 }
 
-// computesAlike reports whether two versions of a routine differ in no more than notes, privileges and the names of schemas. Those names
+// computesAlike reports whether two versions of a routine differ only in notes, privileges and the names of schemas. Those names
 // change only if the routine reaches the same objects by them.
 func (m Migration) computesAlike(was, is *catalog.Routine) bool {
 	moved := *was

@@ -24,7 +24,7 @@ type Reprocessed struct {
 }
 
 // Reprocess decodes the records of a stream again, by its present definition, and reprocesses the views above a stream or from a
-// materialized view on. discards allows them to lose what their inputs no longer show.
+// materialized view on. discards allows them to lose results that their inputs cannot give.
 func (s *Changer) Reprocess(ctx context.Context, rel *catalog.Relation, discards bool) (done Reprocessed, err error) {
 	err = s.followed(ctx, false, func() error {
 		d, err := s.defineOver(ctx, rel)
@@ -89,7 +89,7 @@ func listViewsAbove(snap *catalog.Snapshot, relations ...*catalog.Relation) (lis
 	return slices.DeleteFunc(innermostFirst(list), func(view *catalog.Relation) bool { return view.Kind != catalog.MaterializedView })
 }
 
-// reprocess reprocesses some views, and returns their names. mayLose says whether a view may lose what its inputs no longer show.
+// reprocess reprocesses some views, and returns their names. mayLose says whether a view may lose results that its inputs cannot give.
 func (d *definer) reprocess(list []*catalog.Relation, mayLose func(*catalog.Relation) bool) (names []string, _ error) {
 	switch {
 	case d.s.db.shared():

@@ -56,7 +56,7 @@ func (c *Catalog) noteRestatement(old, s *Snapshot, r *Record, at log.Position) 
 	}
 	x.Before, x.After, x.Enums = old.byID.at(r.ID), s.byID.at(r.ID), s.Enums()
 	x.After.RestatedAt, c.mu.history.reshaped[r.ID] = at, at
-	// The records now have values that the stream no longer shows.
+	// The records keep values that the stream does not show.
 	if x.After.NarrowedAt.IsZero() && (x.Remove != "" || slices.ContainsFunc(x.After.Columns, func(c Column) bool { return c.Converted })) {
 		x.After.NarrowedAt = at
 	}

@@ -114,7 +114,7 @@ type relation struct {
 	schema *arrow.Schema
 
 	segments    []*segmentState
-	frozen      []*tail     // the earlier tails, which take no more rows and wait for a flush to finish, oldest first
+	frozen      []*tail     // the closed tails, which wait for a flush to finish, oldest first
 	tail        *tail       // the newest rows, in memory; nil until the first row after a flush
 	replaced    []*refCount // the segments from before Store.Replace, which the manifest names until the relation is flushed
 	backlog     backlog

@@ -28,7 +28,7 @@ type State struct {
 	// Changed is the Position of the view's last change. It lets callers cache what they derive from the rows. It is zero if the view has
 	// not changed since the server started.
 	Changed log.Position
-	// Broken is the reason why the view no longer follows its query. Readable lets a session that accepts stale rows read it nevertheless,
+	// Broken is the reason why the view does not follow its query. Readable lets a session that accepts stale rows read it nevertheless,
 	// because its rows may exist nowhere else.
 	Broken   error
 	Readable bool
@@ -44,7 +44,7 @@ type State struct {
 	Exported   map[int]int64
 }
 
-// IsStopped reports whether the view, or a view that it reads, no longer takes its input.
+// IsStopped reports whether the view, or a view that it reads, takes no input.
 func (s *State) IsStopped() bool { return s.Broken != nil && !s.IsRunning }
 
 // View is a materialized view in a version.

@@ -218,7 +218,7 @@ func (k *Task) listInputs() (list []*catalog.Relation) {
 
 var errChanged = errors.New("the relation has changed")
 
-// mayHaveChanged reports whether a relation may have changes between a Position and that of from. It may if they can no longer be read.
+// mayHaveChanged reports whether a relation may have changes between a Position and that of from. It may if they cannot be read.
 func (k *Task) mayHaveChanged(ctx context.Context, from *viewstore.Reading, rel *catalog.Relation, after log.Position) bool {
 	store := k.o.Tables
 	switch {
