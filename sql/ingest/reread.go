@@ -48,16 +48,5 @@ func (r Rereader) Read(stored record.Record, partition int32) (_ row.Row, reason
 	return into, reason, r.codec.takeRegistryErr()
 }
 
-// IsAbsent recognizes the columns for which the record has no field.
-func (c *Codec) Reread(r record.Record, partition int32) (_ row.Row, reason string, _ error) {
-	at := Place{Topic: c.Relation.Topic, Partition: partition}
-	if c.scratchRow == nil {
-		c.scratchRow, c.decoder.leavesDefaults = make(row.Row, len(c.schema.Columns)), true
-		c.begin(at)
-	}
-	into, _, reason := c.decoder.decodeChange(r, at, true)
-	return into, reason, c.takeRegistryErr()
-}
-
 // IsAbsent reports whether a value from a Rereader stands for a field that the record lacks.
 func IsAbsent(v row.Value) bool { return isMissing(v) }
