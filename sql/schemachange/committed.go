@@ -42,7 +42,7 @@ func (s *Changer) keepDistinct(next *catalog.Relation) {
 	}
 	isUnchanged := next.SameRows(old) && old.SameRows(committed)
 	if next.SameRows(committed) && !isUnchanged {
-		next.Generation = old.Generation + 1
+		raiseGeneration(next, old)
 	}
 }
 

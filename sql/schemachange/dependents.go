@@ -224,9 +224,12 @@ func hasSameFieldNames(a, b row.Type) bool {
 // nextGeneration returns the definition under which a relation's derived rows are computed again.
 func nextGeneration(rel *catalog.Relation) *catalog.Relation {
 	next := clone(rel)
-	next.Generation++
+	raiseGeneration(next, rel)
 	return next
 }
+
+// raiseGeneration has the derived rows of next computed again, in the place of those of an earlier definition, which may be next itself.
+func raiseGeneration(next, earlier *catalog.Relation) { next.Generation = earlier.Generation + 1 }
 
 // requery does what CREATE OR REPLACE would do for a materialized view whose text has got another meaning.
 func (d *definer) requery(view *catalog.Relation) error {

@@ -32,9 +32,10 @@ func (s *Changer) Rebuild(ctx context.Context, rel *catalog.Relation, findings [
 		case f.Part == version.PartIndex:
 			err = d.renewIndex(ctx, changed, next, f.IndexID)
 		case f.Part == version.PartView:
-			next.Generation, err = rel.Generation+1, d.recomputable(rel)
+			raiseGeneration(next, rel)
+			err = d.recomputable(rel)
 		default:
-			next.Generation = rel.Generation + 1
+			raiseGeneration(next, rel)
 		}
 		if err != nil {
 			return err

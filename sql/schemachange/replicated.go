@@ -69,7 +69,7 @@ func (s *Changer) restartEverywhere(ctx context.Context, old, rel *catalog.Relat
 		return err
 	}
 	if held.Value.View(old.ID).IsStopped() {
-		rel.Generation = old.Generation + 1
+		raiseGeneration(rel, old)
 	}
 	return held.Release()
 }

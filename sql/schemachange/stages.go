@@ -252,7 +252,7 @@ func (d *definer) retypeParts(ctx context.Context, view *catalog.Relation, snap 
 		return err
 	}
 	view.Stage = &catalog.Stage{Unplaced: view.Stage.Unplaced, Finer: view.Stage.Finer}
-	view.Generation++
+	raiseGeneration(view, view)
 	return d.defineParts(ctx, view, optimize.WithPartials(query), snap)
 }
 

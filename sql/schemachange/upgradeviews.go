@@ -63,7 +63,7 @@ func (s *Changer) upgraded(view *catalog.Relation, in *catalog.Snapshot) *catalo
 	}
 	mayComputeAgain := b != nil && view.Kind == catalog.MaterializedView && !view.Final
 	if mayComputeAgain && slices.ContainsFunc(view.DependsOn, readsWidenedRows) {
-		next.Generation++ // its rows lack a column
+		raiseGeneration(next, view) // its rows lack a column
 	}
 	if err != nil || next.SameRows(view) {
 		return nil
