@@ -2,6 +2,7 @@ package circuit
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/apache/arrow/go/v17/arrow"
 
@@ -108,7 +109,8 @@ type Circuit struct {
 	step         op.Reporting // the fault sink and the memory meter of the running step
 	memory       limit.Bytes  // the size of the state of all nodes
 	disk         Disk
-	filling      bool // set during Fill
+	filling      bool         // set during Fill
+	waitingRows  atomic.Int64 // see WaitingRows
 	sizes        Sizes
 	outputPiece  limit.Bytes  // the Piece that SetSizes was given, which sizes.Piece may exceed
 	accumulated  accumulation // the inputs of operators that wait until a change is complete

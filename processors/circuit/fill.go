@@ -41,6 +41,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 			err = errs.Recovered(r)
 		}
 		c.position, c.broken, c.filling = at, err, false
+		c.waitingRows.Store(0)
 	}()
 	c.filling = true
 	f := &filler{
@@ -52,6 +53,7 @@ func (c *Circuit) Fill(ctx context.Context, at delta.Position, read Source, yiel
 		needed:            c.findNeededNodes(),
 		done:              make([]bool, len(c.nodes)),
 		takesSeveralSteps: make([]bool, len(c.nodes)),
+		waiting:           make([]int, len(c.nodes)),
 		heldOutput:        map[Wire]*accumulator{},
 		collectedInput:    map[Wire]*pieces{},
 		sliceRows:         map[inputOf]int{},
@@ -83,6 +85,9 @@ func (c *Circuit) Unread() (ids []delta.RelationID) {
 	return ids
 }
 
+// WaitingRows returns how many rows a running Fill has collected for its operators, and has yet to compute. Any goroutine may call it.
+func (c *Circuit) WaitingRows() int64 { return c.waitingRows.Load() }
+
 // findNeededNodes marks the nodes whose whole output Fill needs.
 func (c *Circuit) findNeededNodes() []bool {
 	wanted := make([]bool, len(c.nodes))
@@ -106,6 +111,8 @@ type filler struct {
 	needed, done []bool
 	// takesSeveralSteps marks the operators that take even their last input in several steps, so that a later step may retract their output.
 	takesSeveralSteps []bool
+	// waiting has each operator's share of Circuit.WaitingRows.
+	waiting []int
 	// heldOutput has, by node, the output that is not passed on yet because later input may still retract it.
 	heldOutput map[Wire]*accumulator
 	// collectedInput has, by node, the input that feed collects so that a costly operator takes fewer steps.
@@ -119,6 +126,15 @@ type pieces struct {
 	batches     [][]processors.Batch
 	rows, bytes int
 }
+
+// noteWaiting adds to the rows that wait for an operator.
+func (f *filler) noteWaiting(w Wire, rows int) {
+	f.waiting[w] += rows
+	f.waitingRows.Add(int64(rows))
+}
+
+// clearWaiting is called when an operator has taken all rows that were collected for it.
+func (f *filler) clearWaiting(w Wire) { f.noteWaiting(w, -f.waiting[w]) }
 
 // complete passes the whole output of a node to its readers, after it has completed the node's inputs in the same way.
 func (f *filler) complete(ctx context.Context, w Wire) error {
@@ -169,6 +185,7 @@ func (f *filler) complete(ctx context.Context, w Wire) error {
 // then.
 func (f *filler) feedRest(ctx context.Context, w Wire) error {
 	n := &f.nodes[w]
+	defer f.clearWaiting(w)
 	if !f.sortsInput(n) { // Constants and aggregates without groups have an output without any input.
 		return f.feed(ctx, w, make([]processors.Batch, len(n.inputs)))
 	}
@@ -210,6 +227,7 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 	if sorted.sorting.OnlyOnDisk || len(in) > 1 {
 		f.takesSeveralSteps[w] = f.takesSeveralSteps[w] || sorted.sorting.OnlyOnDisk
 		return sorted.each(anySign, f.sizes.Piece, func(chunk processors.Batch) error {
+			defer f.noteWaiting(w, -chunk.Len())
 			in[input] = chunk
 			return f.stepInSlices(ctx, w, in)
 		})
@@ -220,6 +238,7 @@ func (f *filler) feedSorted(ctx context.Context, w Wire, input int) error {
 	step := func(chunk processors.Batch) error {
 		// A chunk's output is final only if no result depends on later rows, and the chunk does not end among equal sort keys.
 		f.takesSeveralSteps[w] = !sorted.sorting.Causal || sorted.splitsSortKey
+		defer f.noteWaiting(w, -chunk.Len())
 		_, err := f.stepRows(ctx, w, []processors.Batch{chunk}, 0, chunk.Len())
 		return err
 	}
@@ -262,6 +281,9 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 		return f.feedEnd(ctx, w, in)
 	}
 	if f.sortsInput(&f.nodes[w]) {
+		for _, b := range in {
+			f.noteWaiting(w, b.Len())
+		}
 		if err := errors.Join(f.sortCollected(w), f.accumulate(int(w), in)); err != nil {
 			return err
 		}
@@ -283,6 +305,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 	for k, b := range in {
 		p.batches[k] = append(p.batches[k], b.Retain())
 		p.rows += b.Len()
+		f.noteWaiting(w, b.Len())
 		p.bytes += b.Bytes()
 	}
 	isFull := f.sizes.Piece > 0 && limit.Bytes(p.bytes) >= collectedPieces*f.sizes.Piece
@@ -290,6 +313,7 @@ func (f *filler) feed(ctx context.Context, w Wire, in []processors.Batch) error 
 		return f.chargeState(w)
 	}
 	delete(f.collectedInput, w)
+	defer f.clearWaiting(w)
 	for k, batches := range p.batches {
 		var err error
 		if in[k], err = (op.Union{}).Step(ctx, f.at, batches); err != nil {

@@ -30,6 +30,9 @@ func (p *Program) Unread() []delta.RelationID {
 	return p.graph.Unread()
 }
 
+// WaitingRows is circuit.Circuit.WaitingRows. Any goroutine may call it.
+func (p *Program) WaitingRows() int64 { return p.graph.WaitingRows() }
+
 // Fill computes a new Program from all rows of its inputs: see circuit.Circuit.Fill.
 func (p *Program) Fill(ctx context.Context, at delta.Position, read circuit.Source, yield func(processors.Batch) error) error {
 	if p.Class == Recompute { // Such a view runs its whole query, which reads the relations itself.

@@ -185,6 +185,9 @@ func (k *Task) Status() (_ version.Status, ok bool) {
 	d := *last
 	d.measure(k.o.Clock.Now())
 	d.Read, d.Total = d.stats.read.Load(), d.stats.total.Load()
+	if d.program != nil { // A row that is only collected for an operator has most of its work ahead.
+		d.Read = max(0, d.Read-d.program.WaitingRows())
+	}
 	return d.Status, true
 }
 
