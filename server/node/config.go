@@ -176,6 +176,7 @@ type Spill struct {
 	Columns     limit.Bytes   // of a relation's rows that the column store keeps in memory: see columnar.Options.RelationTail
 	Changes     limit.Bytes   // of the changes that wait for views: see runner.Options
 	Backlog     limit.Bytes   // of one relation's changes that wait for a view, in memory or not: see runner.Options
+	Migration   int64         // rows from which a migration works beside writers and readers: see schemachange.Options.LongWork
 	// CheckpointInterval is the longest time between two checkpoints: see runner.Options.
 	CheckpointInterval time.Duration
 }

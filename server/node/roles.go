@@ -184,6 +184,7 @@ func (n *Node) sessionOptions(t *term, tables *temporary.Tables) session.Options
 		Shards:      n.shards,
 		Frozen:      n.traits.Frozen || n.sandbox,
 		QueryMemory: n.config.Spill.Query,
+		LongWork:    n.config.Spill.Migration,
 		Memory:      n.budget.Statements,
 		Spill:       n.spill,
 		Features:    n.dir.Join("features"),

@@ -2,6 +2,7 @@ package schemachange
 
 import (
 	"context"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -39,6 +40,10 @@ type pending struct {
 	roleMarks []roleMark
 	staged    StagedIndexes
 	restated  restatedStreams
+	// conversions has the runs of restatements under the stream's lock, in their order.
+	conversions []*conversion
+	// reliedOn has the arguments of RelyOn.
+	reliedOn []delta.RelationID
 	// wasTruncated says of each rewritten table whether TRUNCATE had emptied it. The transaction forgets that as it begins to commit.
 	wasTruncated map[delta.RelationID]bool
 	// requeried has the committed ids of the materialized views that have got a new query, for CheckHistories.
@@ -142,11 +147,14 @@ func (s *Changer) RollbackTo(name string) error {
 	if i := s.markedRoles(name); i >= 0 {
 		s.defining, s.roleMarks = s.roleMarks[i].then, s.roleMarks[:i+1]
 	}
-	return s.rebuildOverlay()
+	return s.Rewind()
 }
 
 // Rewind undoes the definitions that the transaction has lost by a rollback of one statement.
-func (s *Changer) Rewind() error { return s.rebuildOverlay() }
+func (s *Changer) Rewind() error {
+	s.conversions = slices.DeleteFunc(s.conversions, func(c *conversion) bool { return c.earlier >= len(s.records()) })
+	return s.rebuildOverlay()
+}
 
 // EndTransaction forgets what the transaction has defined.
 func (s *Changer) EndTransaction() {

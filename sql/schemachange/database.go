@@ -1,6 +1,7 @@
 package schemachange
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/miracledb/miracledb/internal/clock"
@@ -9,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/sql/auth"
+	"github.com/miracledb/miracledb/sql/backfill"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/temporary"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -43,10 +45,15 @@ type Options struct {
 	LastValue func(context.Context, *catalog.Relation) (int64, error)
 	// MaxTransaction bounds the bytes that a transaction holds in memory.
 	MaxTransaction limit.Bytes
+	// LongWork is the number of rows from which a migration works beside the writers of a relation, and beside the readers of an append-only
+	// view. Zero means 10,000. Less is done under the lock, because raising a lock later could deadlock.
+	LongWork int64
 }
 
 // Circuits is what definitions need from the runner of materialized views.
 type Circuits interface {
+	// Backfill begins to compute a view before its definition commits. The result must be released after an error too.
+	Backfill(context.Context, backfill.Request) (backfill.Run, error)
 	// Try calls wait, which may wait for views to advance, for a statement that replaces the view old. If the views cannot advance until
 	// that replacement commits, Try cancels or skips the call and returns no error. old need not exist.
 	Try(ctx context.Context, old delta.RelationID, wait func(context.Context) error) error
@@ -66,4 +73,7 @@ type Database struct {
 }
 
 // New returns the Database of a server.
-func New(o Options) *Database { return &Database{o: o, naming: make(chan struct{}, 1)} }
+func New(o Options) *Database {
+	o.LongWork = cmp.Or(o.LongWork, 10_000)
+	return &Database{o: o, naming: make(chan struct{}, 1)}
+}

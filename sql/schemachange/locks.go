@@ -112,6 +112,19 @@ func (d *definer) awaitWriters(rel *catalog.Relation) error {
 // freeze keeps the rows of a relation as they are until the transaction ends, against SQL writers and producers. It comes before
 // the rows are checked or copied.
 func (d *definer) freeze(rel delta.RelationID) error {
+	d.s.RelyOn(rel)
+	return d.holdWriters(rel)
+}
+
+// RelyOn records that the transaction acts on the rows that a relation has now, so that its locks must stay until the commit.
+func (s *Changer) RelyOn(rel delta.RelationID) {
+	if !slices.Contains(s.reliedOn, rel) {
+		s.reliedOn = append(s.reliedOn, rel)
+	}
+}
+
+// holdWriters is freeze for work that can be resumed if the locks are lent.
+func (d *definer) holdWriters(rel delta.RelationID) error {
 	tx := d.s.session.Tx()
 	if catalog.IsTemporary(rel) {
 		return nil

@@ -24,8 +24,8 @@ import (
 )
 
 // This file computes the events of a catalog.Restatement before its commit. It converts the stored events while the stream is read and
-// written, and locks the stream only for those that have arrived meanwhile. The transaction's later statements read the result, and the
-// column store takes it over with the commit.
+// written, and locks the stream only for those that have arrived meanwhile. The transaction's later statements and its backfills read the
+// result, and the column store takes it over with the commit.
 
 // restatedStreams has the events that the restatements of one transaction have computed.
 type restatedStreams map[*catalog.Restatement]*columnar.Rewrite
@@ -99,12 +99,9 @@ func (s *Changer) checkRestatable(stream *catalog.Relation) error {
 	return nil
 }
 
-// lockFreeRows is the size from which a stream is restated before it is locked. Raising a lock could deadlock, so a smaller one is locked at once.
-const lockFreeRows = 10_000
-
 // lockToRestate takes the lock under which a stream keeps its definition, and leaves its readers and writers alone if the work is long.
 func (d *definer) lockToRestate(stream *catalog.Relation) error {
-	if d.s.db.o.Estimate(stream) < lockFreeRows {
+	if d.s.db.o.Estimate(stream) < d.s.db.o.LongWork {
 		return d.lockTable(stream, txn.AccessExclusive)
 	}
 	return d.lockTable(stream, txn.ShareUpdateExclusive)
@@ -136,22 +133,22 @@ func (d *definer) restate(old, next *catalog.Relation, r *catalog.Restatement) (
 	}
 	// Most new columns are in no record, and writing all events again would then be wasted.
 	if len(r.Convert) == 0 && r.Remove != catalog.AllEvents {
-		p, search, err := d.convertEvents(r, true)
-		search.Release()
+		search, err := d.convertEvents(r, true)
+		search.rewrite.Release()
 		if !errors.Is(err, errFound) {
-			return p, false, err
+			return search.program, false, err
 		}
 	}
-	p, w, err := d.convertEvents(r, false)
+	c, err := d.convertEvents(r, false)
 	if err != nil {
-		w.Release()
+		c.rewrite.Release()
 		return nil, false, err
 	}
 	if s.restated == nil {
 		s.restated = restatedStreams{}
 	}
-	s.restated[r] = w
-	return p, true, s.refuseOwnEvents(old)
+	s.restated[r] = c.rewrite
+	return c.program, true, s.refuseOwnEvents(old)
 }
 
 func (s *Changer) refuseOwnEvents(stream *catalog.Relation) error {
@@ -162,15 +159,28 @@ func (s *Changer) refuseOwnEvents(stream *catalog.Relation) error {
 		WithHint("Append in another transaction.")
 }
 
-// convertEvents runs a restatement over all events, the last of them with the stream locked. With searches, it writes nothing, and fails
-// with errFound at the first event that changes. The caller releases w, which may be nil, after an error too.
-func (d *definer) convertEvents(r *catalog.Restatement, searches bool) (p *restate.Program, w *columnar.Rewrite, err error) {
-	s, stream := d.s, r.Before
-	if p, err = restate.Compile(restate.Env{Log: s.db.o.Log, Codec: s.db.o.Codec}, r); err != nil {
-		return nil, nil, err
+// conversion is the run of a restatement over the events of its stream.
+type conversion struct {
+	program *restate.Program
+	rewrite *columnar.Rewrite
+	// searches says that it writes nothing, and fails with errFound at the first event that changes.
+	searches bool
+	// earlier is the number of the transaction's records before that of the stream.
+	earlier int
+}
+
+func (c *conversion) stream() *catalog.Relation { return c.program.Before }
+
+// convertEvents runs a restatement over all events, the last of them with the stream locked. The caller releases the result's rewrite, which
+// may be nil, after an error too.
+func (d *definer) convertEvents(r *catalog.Restatement, searches bool) (_ *conversion, err error) {
+	s, stream, run := d.s, r.Before, &conversion{searches: searches, earlier: len(d.s.records())}
+	p, err := restate.Compile(restate.Env{Log: s.db.o.Log, Codec: s.db.o.Codec}, r)
+	if err != nil {
+		return run, err
 	}
 	if p.Check, err = s.checkerOfEvents(r.After); err != nil {
-		return nil, nil, err
+		return run, err
 	}
 	c := p.Conversion()
 	if convert := c.Convert; convert != nil {
@@ -188,34 +198,59 @@ func (d *definer) convertEvents(r *catalog.Restatement, searches bool) (p *resta
 	if searches {
 		c.To = nil
 	}
-	catchUp := func() (int64, error) {
-		held, err := s.db.o.Versions.AcquireFor(d.ctx, views.Need{At: s.db.o.Log.End()})
-		if err != nil {
-			return 0, err
-		}
-		if w == nil {
-			w = held.Value.ColumnSnapshot(stream.ID).NewRewrite(stream.ID, s.findRestated(stream.ID), c)
-		}
-		at := held.Value.At
-		_, err = held.Value.Columns(d.ctx, stream.ID) // It waits for the events that are stored in the background.
-		if err := errors.Join(err, held.Release()); err != nil {
-			return 0, err
-		}
-		return w.CatchUp(d.ctx, at)
+	held, err := s.db.o.Versions.AcquireFor(d.ctx, views.Need{})
+	if err != nil {
+		return run, err
 	}
-	for round, rows := 0, int64(fewChangedRows+1); round < catchUpRounds && rows > fewChangedRows; round++ {
-		if rows, err = catchUp(); err != nil {
-			return nil, w, err
-		}
+	run.program, run.rewrite = p, held.Value.ColumnSnapshot(stream.ID).NewRewrite(stream.ID, s.findRestated(stream.ID), c)
+	if err := errors.Join(held.Release(), s.approach(d.ctx, run)); err != nil {
+		return run, err
+	}
+	// Under an unchanged definition, the events after a search need nothing.
+	if searches && len(r.After.Columns) == len(r.Before.Columns) {
+		return run, nil
 	}
 	if err := d.lockTable(stream, txn.AccessExclusive); err != nil {
-		return nil, w, err
+		return run, err
 	}
-	if err := d.freeze(stream.ID); err != nil {
-		return nil, w, err
+	if err := d.finish(run); err != nil {
+		return run, err
 	}
-	_, err = catchUp()
-	return p, w, err
+	s.conversions = append(s.conversions, run)
+	return run, nil
+}
+
+// approach converts events until few are left, while more arrive.
+func (s *Changer) approach(ctx context.Context, c *conversion) error {
+	for range catchUpRounds {
+		if rows, err := s.catchUp(ctx, c); err != nil || rows <= fewChangedRows {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish converts the last events of a stream that is locked.
+func (d *definer) finish(c *conversion) error {
+	if err := d.holdWriters(c.stream().ID); err != nil {
+		return err
+	}
+	_, err := d.s.catchUp(d.ctx, c)
+	return err
+}
+
+// catchUp converts the events that have arrived since its last call, and returns their number.
+func (s *Changer) catchUp(ctx context.Context, c *conversion) (int64, error) {
+	held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: s.db.o.Log.End()})
+	if err != nil {
+		return 0, err
+	}
+	at := held.Value.At
+	_, err = held.Value.Columns(ctx, c.stream().ID) // It waits for the events that are stored in the background.
+	if err := errors.Join(err, held.Release()); err != nil {
+		return 0, err
+	}
+	return c.rewrite.CatchUp(ctx, at)
 }
 
 // checkerOfEvents returns a function that checks a changed event against the constraints of a stream.

@@ -88,14 +88,16 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 }
 
 // ChangesAdmission reports whether the transaction lets an existing type admit other values.
-func (s *Changer) ChangesAdmission(defined []*catalog.Record) bool {
-	return slices.ContainsFunc(defined, func(r *catalog.Record) bool {
-		if r.Type == nil {
-			return false
-		}
-		old, exists := s.db.o.Catalog.Current().TypeByID(r.Type.OID())
-		return exists && !old.AdmitsTheSame(r.Type)
-	})
+func (s *Changer) ChangesAdmission() bool {
+	return slices.ContainsFunc(s.records(), s.changesAdmission)
+}
+
+func (s *Changer) changesAdmission(r *catalog.Record) bool {
+	if r.Type == nil {
+		return false
+	}
+	old, exists := s.db.o.Catalog.Current().TypeByID(r.Type.OID())
+	return exists && !old.AdmitsTheSame(r.Type)
 }
 
 // lockType waits for the open definitions that change a type or come to use it, and keeps further ones away.

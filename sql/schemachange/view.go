@@ -198,8 +198,9 @@ func (s *Changer) tryView(ctx context.Context, rel *catalog.Relation) error {
 	if rows > triedRowsIfQuadratic && s.prefersBackfill(rel) {
 		return nil
 	}
-	old := cmp.Or(rel.Replaces, rel.ID)
+	old, reliedOn := cmp.Or(rel.Replaces, rel.ID), s.reliedOn
 	failure := s.db.o.Circuits.Try(ctx, old, func(ctx context.Context) error { return s.session.Try(ctx, rel.Query) })
+	s.reliedOn = reliedOn // The rows were only tried.
 	// A view that keeps its stored rows may never look at the failing event again. Only for such a view is the failure a mere warning.
 	if !rel.KeepsRows || processors.DataError(failure) == nil {
 		return failure

@@ -79,6 +79,8 @@ type Options struct {
 	Changes func(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (Changes, error)
 	// MaxTransaction bounds the rows that a transaction changes, in bytes of keys and values. Zero means an eighth of the machine's memory.
 	MaxTransaction limit.Bytes
+	// LongWork is schemachange.Options.LongWork.
+	LongWork int64
 	// QueryMemory is how much memory one statement may use in the row executor before it writes to temporary files in Spill. See exec.Options.
 	QueryMemory limit.Bytes
 	Spill       *spill.Space
@@ -203,6 +205,7 @@ func New(o Options) *Database {
 		Estimate:       d.stores.Estimate,
 		LastValue:      d.lastValue,
 		MaxTransaction: o.MaxTransaction,
+		LongWork:       o.LongWork,
 		StageIndex:     o.StageIndex,
 		Codec:          o.Codec,
 		Room:           d.room,

@@ -37,97 +37,30 @@ type Circuits interface {
 	Status() []version.Status
 	// Lag returns the age of the oldest change that a view has not processed yet.
 	Lag(view delta.RelationID) time.Duration
-	// Backfill computes the rows of the new view rel before its definition is committed. snap is the transaction's catalog. old is the view that
-	// rel replaces, whose operator state is reused where possible. The caller calls release after the commit, and also after an error.
-	Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error)
 }
 
-// backfills has the release function that Circuits.Backfill has returned for each materialized view that a transaction defines. They must
-// be called whether or not the transaction commits.
-type backfills []func()
-
-func (b backfills) release() {
-	for _, release := range b {
-		release()
-	}
-}
-
-// backfill computes the materialized views that a transaction is about to commit, while the existing views continue to be maintained. defined
-// are the transaction's catalog records. It skips a view whose inputs the same transaction defines. server/runner computes a skipped view when
-// it applies the commit.
-func (s *Session) backfill(ctx context.Context, defined []*catalog.Record) (started backfills, err error) {
-	if s.tx != nil && len(s.tx.Erasures()) > 0 {
-		return nil, nil // The transaction erases keys, and a backfill before the commit would still read their rows.
-	}
-	if s.changer.ChangesAdmission(defined) {
-		// The transaction changes which values a type allows, as ALTER TYPE ... ADD VALUE does. A new value cannot be used before the commit, and
-		// rows on which a view fails must not make the change of the type fail.
+// backfill computes the materialized views that a transaction is about to commit. It registers a running statement, so that the client can
+// cancel it and statement_timeout applies. The server's own sessions skip it during startup, when the stores cannot be queried yet.
+func (s *Session) backfill(ctx context.Context) (begun schemachange.Backfills, _ error) {
+	if s.starting || !slices.ContainsFunc(s.tx.Records(), definesView) {
 		return nil, nil
 	}
-	for _, r := range defined {
-		// The server's own sessions skip the backfill during startup (s.starting), because the stores cannot be queried yet.
-		if r.Relation == nil || r.Relation.Kind != catalog.MaterializedView || s.starting {
-			continue
-		}
-		snap, committed := s.snapshot(), s.db.o.Catalog.Current().In(s.database)
-		// redefined reports whether the transaction has dropped an input, or has created or altered an input other than a plain view.
-		redefined := func(id delta.RelationID) bool {
-			input, ok := snap.ByID(id)
-			return !ok || input.Kind != catalog.View && snap.Version(id) != committed.Version(id)
-		}
-		rel, ok := snap.ByID(r.ID)
-		if !ok || rel.Version != r.Version {
-			// A later statement of the transaction has dropped or redefined the view.
-			continue
-		}
-		if slices.ContainsFunc(rel.DependsOn, redefined) {
-			continue
-		}
-		old := findPredecessor(committed, rel)
-		// The backfill is registered as a running statement, so that the client can cancel it and statement_timeout applies.
-		watched, done := s.resumeActivity(ctx)
-		toFill, err := []*catalog.Relation{rel}, error(nil)
-		if rel.Staged() { // The view merges partial results of the shards. Only those partial results are computed here.
-			toFill = snap.PartsOf(rel)
-		}
-		for i := 0; i < len(toFill) && err == nil; i++ {
-			err = s.db.awaitStores(watched, func(ctx context.Context) error {
-				release, err := s.db.o.Circuits.Backfill(ctx, toFill[i], snap, old.ID)
-				started = append(started, release)
-				return err
-			})
-		}
-		// If the transaction has changed an input of the view, an error of the backfill is ignored. The backfill does not see those uncommitted
-		// changes, which may correct the rows on which the view's query fails.
-		if watched.Err() == nil && slices.ContainsFunc(rel.DependsOn, s.tx.Changed) {
-			err = nil
-		}
-		err = s.clientError(watched, err)
-		done()
-		if err != nil {
-			return started, err
-		}
-	}
-	return started, nil
+	watched, done := s.resumeActivity(ctx)
+	defer done()
+	err := s.db.awaitStores(watched, func(ctx context.Context) (err error) {
+		begun, err = s.changer.Backfill(ctx)
+		return err
+	})
+	return begun, s.clientError(watched, err)
 }
 
-// findPredecessor returns the committed view that the new definition rel replaces, or rel itself if there is none. It searches by id first,
-// because the transaction may have renamed views. The search by name finds a view that was dropped and created again.
-func findPredecessor(committed *catalog.Snapshot, rel *catalog.Relation) *catalog.Relation {
-	for _, id := range []delta.RelationID{rel.ID, rel.Replaces} {
-		if old, ok := committed.ByID(id); ok {
-			return old
-		}
-	}
-	if old, ok := committed.Lookup(rel.Schema, rel.Name); ok {
-		return old
-	}
-	return rel
+func definesView(r *catalog.Record) bool {
+	return r.Relation != nil && r.Relation.Kind == catalog.MaterializedView
 }
 
 // followNewLabels may wait for locks, so it registers a running statement, which the client can cancel.
 func (s *Session) followNewLabels(ctx context.Context) error {
-	if !s.changer.ChangesAdmission(s.tx.Records()) {
+	if !s.changer.ChangesAdmission() {
 		return nil
 	}
 	watched, done := s.resumeActivity(ctx)

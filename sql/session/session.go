@@ -280,8 +280,8 @@ func (s *Session) commit(ctx context.Context) error {
 	}
 	defined := tx.Records()
 	awaited := slices.DeleteFunc(slices.Clone(defined), s.onlyGrantsOrComments)
-	filled, err := s.backfill(ctx, defined)
-	defer filled.release()
+	filled, err := s.backfill(ctx)
+	defer filled.Release()
 	var staged schemachange.Staged
 	if err == nil && len(defined) > 0 {
 		staged, err = s.stage(ctx, defined)
@@ -326,6 +326,9 @@ func (s *Session) commit(ctx context.Context) error {
 	s.reader.AdvanceReadPosition(pos)
 	if len(staged.Indexes) > 0 {
 		_ = s.db.o.WaitApplied(ctx, pos) // If the wait fails, the applier fills the indexes itself.
+	}
+	if s.starting { // The views that an upgrade corrects are computed while the server serves.
+		awaited = slices.DeleteFunc(awaited, definesView)
 	}
 	if len(awaited) > 0 && !s.isStatementRunning() {
 		var done func()
@@ -382,6 +385,9 @@ func (s *Session) completeChanges(ctx context.Context) error {
 		return err
 	}
 	if err := s.changer.CheckHistories(ctx); err != nil {
+		return err
+	}
+	if err := s.changer.RenewAppendOnly(ctx); err != nil {
 		return err
 	}
 	return s.changer.BeginMembers(ctx)

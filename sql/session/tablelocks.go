@@ -48,6 +48,7 @@ func (s *Session) lockAll(ctx context.Context, list []*catalog.Relation, mode tx
 			return errs.SQL(codes.LockNotAvailable, "could not obtain lock on relation %q", rel.Name)
 		}
 		if err == nil && s.tx.ExcludesWriters(rel.ID) {
+			s.changer.RelyOn(rel.ID)
 			// Kafka producers write to the relation too, so a lock that excludes writers must also hold them back.
 			err = s.tx.HoldProducers(ctx, rel.ID)
 		}
@@ -84,6 +85,9 @@ func (s *Session) lockRelation(ctx context.Context, rel *catalog.Relation, mode 
 			return err
 		}
 		s.noteUsed(rel)
+		if s.tx.ExcludesWriters(rel.ID) {
+			s.changer.RelyOn(rel.ID)
+		}
 		if mode > txn.AccessShare && rel.Kind != catalog.Sequence && !rel.Temporary() {
 			// The statement may see the table's newest rows, which the session's later reads of materialized views must then include.
 			s.hasTriedWrites = true

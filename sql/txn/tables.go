@@ -117,6 +117,28 @@ func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Du
 	return nil
 }
 
+// Lend lowers the transaction's locks of some tables to SHARE UPDATE EXCLUSIVE, so that others read and write them under their committed
+// definitions. The transaction must not have changed their rows, nor rely on them. It must call reclaim before it commits.
+func (tx *Tx) Lend(ctx context.Context, tables []delta.RelationID, timeout time.Duration) (reclaim func(context.Context) error, _ error) {
+	var lent []TableLock
+	for _, id := range tables {
+		if err := tx.LockTable(ctx, id, ShareUpdateExclusive, timeout); err != nil {
+			return nil, err
+		}
+		released := tx.strongLocks[id] &^ ShareUpdateExclusive.set()
+		for mode := AccessExclusive; mode > ShareUpdateExclusive; mode-- {
+			if released&mode.set() != 0 {
+				lent = append(lent, TableLock{id, mode})
+			}
+		}
+		tx.strongLocks[id] &^= released
+		tx.seq.mu.Lock()
+		tx.seq.mu.locks.releaseModes(tx, Resource{ID: id}, released)
+		tx.seq.mu.Unlock()
+	}
+	return func(ctx context.Context) error { return tx.LockTables(ctx, lent, timeout) }, nil
+}
+
 // maxYields bounds how often LockTables starts over. After that, a deadlock may fail it like any other request.
 const maxYields = 1000
 

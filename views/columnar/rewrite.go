@@ -265,12 +265,18 @@ func (o *rewriteOutput) finish(runs []run, failure error) (err error) {
 
 // Rows returns the converted rows, which are valid until the Rewrite is released.
 func (w *Rewrite) Rows() *Relation {
+	rows, release := w.HoldRows()
+	release() // The Rewrite's own references keep the files.
+	return rows
+}
+
+// HoldRows returns the rows that are converted so far, which are valid until release is called.
+func (w *Rewrite) HoldRows() (_ *Relation, release func()) {
 	s := w.store
 	s.apply.Lock()
 	defer s.apply.Unlock()
 	rows := s.snapshotRelation(&relation{id: w.id, schema: w.To, segments: w.segments, live: w.rows})
-	rows.release() // The Rewrite's own references keep the files.
-	return rows
+	return rows, rows.release
 }
 
 // Offer lets Store.TakeRewrite find the finished Rewrite by a token. The caller must not use it any more, except for Release.

@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/server/runner/watchdog"
+	"github.com/miracledb/miracledb/sql/backfill"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -19,8 +20,8 @@ import (
 // A backfill computes a new or replaced view in a task of its own, before the definition commits, so that the computation holds up no other
 // work. A task is what the scheduler runs for one view. It advances in steps, each of which processes some ticks (batches of appends).
 //
-// The defining statement calls Views.Backfill, which has startBackfill create the task, and waits until the task has caught up. The tick with
-// the definition hands the result to the view's own task (takeBackfill). If the transaction fails instead, Views.release calls abandon. A
+// The defining transaction calls Views.Backfill, which has startBackfill create the task, and awaits the task's catching up. The tick with
+// the definition hands the result to the view's own task (takeBackfill). If the transaction fails instead, Release calls abandon. A
 // view that gets no backfill may get a dry run instead (tryFill). Try and FindStop serve statements that replace a view.
 
 const (
@@ -30,44 +31,67 @@ const (
 	replaceTimeout = 5 * time.Second
 )
 
-// Backfill computes the materialized view rel in the background, for a transaction that holds the catalog's lock and is about to commit
-// rel. snap is that transaction's catalog, and old is the id of a view whose state may be reused. Backfill returns when the view has
-// caught up with the log, or with the error if the view's query fails on the data. The caller must call release once the definition is
-// published or will never be.
+// backfillRun implements backfill.Run. task is nil if the view gets no backfill.
+type backfillRun struct {
+	views *Views
+	task  *task
+	old   delta.RelationID
+}
+
+// Backfill begins to compute a materialized view in the background, for a transaction that holds the catalog's lock and is about to commit
+// the view. The result must be released after an error too.
 //
 // Some views get no backfill, and are computed after the commit, in the step that applies their definition.
-func (r *Views) Backfill(ctx context.Context, rel *catalog.Relation, snap *catalog.Snapshot, old delta.RelationID) (release func(), err error) {
-	var k *task
-	release = func() { r.release(k) }
-	fill, err := r.o.NewBackfill(rel, snap)
+func (r *Views) Backfill(ctx context.Context, request backfill.Request) (backfill.Run, error) {
+	s, run := r.o.scheduler, &backfillRun{views: r, old: request.Old}
+	fill, err := r.o.NewBackfill(request)
 	if fill == nil {
-		return release, err
+		return run, err
 	}
-	return release, r.Try(ctx, old, func(ctx context.Context) error {
-		// A failed transaction may have left a backfill of the same view.
-		if err := r.abandon(ctx, r.o.scheduler.findBackfill(rel.ID)); err != nil {
-			return err
-		}
-		// The snapshot is acquired only in order to wait until the ticks and the replaced view have reached the end of the log.
-		current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: []delta.RelationID{old}})
-		if err != nil {
-			return err
-		}
-		err = errors.Join(current.Release(), r.runInSource(ctx, func(context.Context) (err error) {
-			k, err = r.source.startBackfill(fill, old)
-			return err
-		}))
-		// k is nil if the view gets no backfill. A new query may then get a dry run, so that its errors still fail the statement.
-		if err == nil && k == nil && fill.NeedsTrial(r.o.scheduler.Find(old)) {
-			return r.tryFill(ctx, fill)
-		}
-		if k == nil {
-			return err
-		}
+	isPossible := true
+	if request.IsTentative {
+		isPossible, err = fill.FindDrafts(ctx, s.findStaged)
+	}
+	if isPossible && err == nil {
+		err = r.Try(ctx, run.old, func(ctx context.Context) error { return run.begin(ctx, fill) })
+	}
+	if run.task == nil {
+		fill.Forgo()
+	}
+	return run, err
+}
+
+func (b *backfillRun) begin(ctx context.Context, fill *view.Backfill) error {
+	r := b.views
+	// A failed transaction may have left a backfill of the same view.
+	if err := r.abandon(ctx, r.o.scheduler.findBackfill(fill.Rel.ID)); err != nil {
+		return err
+	}
+	// The snapshot is acquired only in order to wait until the ticks and the replaced view have reached the end of the log.
+	current, err := r.o.Versions.AcquireFor(ctx, views.Need{At: r.o.Log.End(), Views: []delta.RelationID{b.old}})
+	if err != nil {
+		return err
+	}
+	err = errors.Join(current.Release(), r.runInSource(ctx, func(context.Context) (err error) {
+		b.task, err = r.source.startBackfill(fill, b.old)
+		return err
+	}))
+	// A new query without a backfill may get a dry run, so that its errors still fail the statement.
+	if err == nil && b.task == nil && fill.NeedsTrial(r.o.scheduler.Find(b.old)) {
+		return r.tryFill(ctx, fill)
+	}
+	return err
+}
+
+func (b *backfillRun) Await(ctx context.Context) error {
+	if b.task == nil {
+		return nil
+	}
+	return b.views.Try(ctx, b.old, func(ctx context.Context) error {
 		select {
-		case err := <-fill.Ready:
+		case err := <-b.task.Fill.Ready:
 			return err
-		case <-r.stopped:
+		case <-b.views.stopped:
 			return errStopped
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -85,17 +109,17 @@ func (r *Views) tryFill(ctx context.Context, fill *view.Backfill) error {
 	return fill.Try(ctx, current.Value)
 }
 
-// release abandons a backfill unless its definition has been committed. If that takes longer than releaseTimeout, release returns and the
+// Release abandons the backfill unless its definition has been committed. If that takes longer than releaseTimeout, Release returns and the
 // cleanup happens later.
-func (r *Views) release(k *task) {
-	if k == nil {
+func (b *backfillRun) Release() {
+	if b.task == nil {
 		return
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		// The error is ignored, because the next start removes any rows of the backfill that remain.
-		_ = r.abandon(context.Background(), k)
+		_ = b.views.abandon(context.Background(), b.task)
 	}()
 	select {
 	case <-done:
@@ -122,12 +146,20 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 	k := s.newTask()
 	var inherited *view.Task
 	inputs := s.inputsOf(fill.Rel, c.catalog, fill.Definitions())
+	// A source waits only until the first step has taken a snapshot of its rows.
+	for _, source := range fill.Sources() {
+		i := slices.IndexFunc(inputs, func(in schedule.Input[*task]) bool { return in.Relation == source.Rel.ID })
+		producer := s.findBackfillLocked(source.Rel.ID)
+		if i < 0 || producer == nil {
+			return nil, nil
+		}
+		inputs[i].Producer, inputs[i].Held = producer.scheduled, true
+	}
 	k.dependsOnStepEnds = dependsOnStepEnds(fill.Rel, inputs)
 	s.mu.orderFree = nil
-	// An append-only view does not reuse another view's state, because that state would yield the rows in another order than the input has.
-	// Any other view reuses the donor's state if the donor has the same id or has no ticks left to process. Held makes the donor wait while
-	// its state is copied.
-	if donor != nil && !fill.Rel.AppendOnly && (donor == current || !donor.scheduled.Awake()) {
+	// The donor's state is reused if the donor has the same id or has no ticks left to process. Held makes the donor wait while its state is
+	// copied.
+	if donor != nil && fill.MayInherit() && (donor == current || !donor.scheduled.Awake()) {
 		inherited = donor.Task
 		inputs = append(inputs, schedule.Input[*task]{Relation: old, Producer: donor.scheduled, Held: true})
 	}
@@ -150,8 +182,20 @@ func (c *source) startBackfill(fill *view.Backfill, old delta.RelationID) (*task
 func (s *scheduler) findBackfill(id delta.RelationID) *task {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.findBackfillLocked(id)
+}
+
+func (s *scheduler) findBackfillLocked(id delta.RelationID) *task {
 	if i := slices.IndexFunc(s.mu.backfills, func(k *task) bool { return k.Fill.Rel.ID == id }); i >= 0 {
 		return s.mu.backfills[i]
+	}
+	return nil
+}
+
+// findStaged returns the backfill of a view that is not committed, or nil.
+func (s *scheduler) findStaged(id delta.RelationID) *view.Backfill {
+	if k := s.findBackfill(id); k != nil {
+		return k.Fill
 	}
 	return nil
 }

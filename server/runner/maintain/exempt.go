@@ -128,7 +128,7 @@ func (s *scheduler) addWithReaders(set taskSet, k *task) bool {
 	if k.dependsOnStepEnds {
 		return false
 	}
-	for reader := range s.mu.plan.Readers(k.id) {
+	for reader := range s.mu.plan.Readers(k.output()) {
 		if !s.addWithReaders(set, reader.Value) {
 			return false
 		}

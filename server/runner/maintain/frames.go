@@ -194,7 +194,7 @@ func (s *scheduler) advance(f *frame, changed []delta.RelationID, wanted []*task
 		places[i] = k.scheduled
 	}
 	// Advance returns the tasks that were idle until now. Each starts from the previous tick, whose snapshot it keeps open for queries.
-	for _, place := range s.mu.plan.Advance(changed, places, func(k *task) delta.RelationID { return k.id }) {
+	for _, place := range s.mu.plan.Advance(changed, places, (*task).output) {
 		k := place.Value
 		k.from, k.behindSince = s.mu.newest, f.Moment.Now
 		if s.mu.newestVersion != nil && !k.isBackfill() {
@@ -293,6 +293,8 @@ func (s *scheduler) prepare(ticks schedule.Step[*task]) *step {
 	// IsRead tells the step whether another view needs its output. RelationAfter is the view's id after any new definition in the step.
 	if !k.isBackfill() {
 		t.IsRead = s.mu.plan.IsRead(k.RelationAfter(&t.Step), ticks.To)
+	} else if k.Fill.IsStaged() {
+		t.IsRead = s.mu.plan.IsRead(k.output(), ticks.To)
 	}
 	return t
 }

@@ -91,6 +91,14 @@ func (s *scheduler) newTask() *task {
 
 func (k *task) isBackfill() bool { return k.Fill != nil }
 
+// output returns the relation under whose id other tasks read this one, or 0.
+func (k *task) output() delta.RelationID {
+	if k.isBackfill() && k.Fill.IsStaged() {
+		return k.Fill.Rel.ID
+	}
+	return k.id
+}
+
 // outcomeAt returns the outcome that the view had at the end of a tick.
 func (k *task) outcomeAt(tick schedule.Tick) *view.Outcome {
 	for _, o := range slices.Backward(k.outcomes) {

@@ -7,7 +7,9 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/viewstore"
+	"github.com/miracledb/miracledb/sql/backfill"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
@@ -17,7 +19,7 @@ import (
 // the state of the view's circuit (its incremental operators). The rows of a new view are staged: they are stored, but hidden from
 // queries. For a replacement, the backfill instead collects in view.pending the new result minus the old view's rows.
 //
-// NewBackfill compiles the view, MustComputeInStep says whether a backfill is ruled out, and Begin starts it. takeStep then calls fill
+// NewBackfill compiles the view. FindDrafts and MustComputeInStep say whether a backfill is ruled out, and Begin starts it. takeStep then calls fill
 // once, to read all input rows, and step for the later ticks (a tick is the changes of consecutive appends to the log). When the
 // definition commits, the task that maintains the view takes over the circuit, and the staged rows or the difference, with adopt.
 
@@ -28,9 +30,12 @@ const catchUpSteps = 8
 // database (a version.Version), and its later steps apply the ticks after that snapshot. The task that maintains the view takes over the
 // result in the tick that contains the definition. Nothing depends on the backfill until then, so a crash loses only work.
 type Backfill struct {
-	task *Task
-	view *view
-	Rel  *catalog.Relation
+	task    *Task
+	view    *view
+	Rel     *catalog.Relation
+	request backfill.Request
+	// readsRedefined is set if the transaction has redefined an input.
+	readsRedefined bool
 	// replaces is set when a running view has the same id. The backfill then stores no rows, and collects in view.pending the difference
 	// between its result and the running view's rows.
 	replaces bool
@@ -45,8 +50,8 @@ type Backfill struct {
 	// staged has the computed rows, which are hidden from queries until the definition commits. It is nil if replaces is set.
 	staged viewstore.Rows
 	steps  int
-	// ended is set once the result has been handed over to the view's task, or has been discarded.
-	ended bool
+	// ended is set once the result has been discarded, or has been handed over to the view's task (isAdopted).
+	ended, isAdopted bool
 
 	ctx    context.Context
 	Cancel context.CancelFunc
@@ -55,14 +60,14 @@ type Backfill struct {
 	Ready chan error
 }
 
-// NewBackfill compiles the view definition rel against snap, the catalog of the transaction that defines it. It returns nil if the view
-// needs no backfill.
-func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backfill, error) {
+// NewBackfill compiles the view of a request. It returns nil if the view needs no backfill. The caller must call Begin or Forgo.
+func (o *Env) NewBackfill(request backfill.Request) (*Backfill, error) {
 	// With --without-views, no view is even compiled.
 	if o.WithoutViews {
 		return nil, nil
 	}
-	v := new(view).open(o, rel, snap)
+	rel := request.View
+	v := new(view).open(o, rel, request.Catalog)
 	// A view without an incremental form needs no backfill, because each of its steps runs the whole query anyway.
 	if v.stopCause != nil || v.isRecomputed() {
 		return nil, v.stopCause
@@ -72,8 +77,20 @@ func (o *Env) NewBackfill(rel *catalog.Relation, snap *catalog.Snapshot) (*Backf
 		return nil, nil
 	}
 	v.role = backfilling
-	return &Backfill{view: v, Rel: rel, Ready: make(chan error, 1)}, nil
+	return &Backfill{view: v, Rel: rel, request: request, Ready: make(chan error, 1)}, nil
 }
+
+// Forgo frees a backfill that will not begin.
+func (b *Backfill) Forgo() { b.view.releaseDrafts() }
+
+// MayInherit reports whether the state of the replaced view may be copied. That of an append-only view would yield the rows in another order
+// than the input has, and that over a redefined input is of other rows.
+func (b *Backfill) MayInherit() bool { return !b.Rel.AppendOnly && !b.readsRedefined }
+
+// IsStaged reports whether the backfill stores its rows, so that the backfills of the views above it can read them.
+func (b *Backfill) IsStaged() bool { return !b.replaces }
+
+func (b *Backfill) isComplete() bool { return b.err == nil && b.steps > 0 && !b.outdated && !b.ended }
 
 // Begin starts the backfill in the new task k. The parameter from is the snapshot of the database that the first step reads, and Begin
 // takes over the caller's reference to it. donor is the task of a view whose operator state may be copied, or nil. The parameter replaces
@@ -111,23 +128,24 @@ func (b *Backfill) end() {
 	if b.from != nil {
 		_ = b.from.Release() // Release only closes snapshots, so its error is ignored.
 	}
-	b.ended, b.from, b.task.v = true, nil, nil
+	b.view.releaseDrafts()
+	b.ended, b.from, b.task.v, b.view.drafts = true, nil, nil, nil
 }
 
 // adopt takes over the circuit and the rows that a backfill has computed for the definition in the step t. If there is no backfill, or if
 // computing the definition in this step might give other rows, adopt discards the backfill and returns nil.
 func (k *Task) adopt(ctx context.Context, t *Step, b *viewstore.Batch) (*view, error) {
 	fill, rel := t.Definition.Fill, t.Definition.After
-	isComplete := fill != nil && fill.err == nil && fill.steps > 0 && !fill.outdated
 	// b is nil in a replayed step that writes nothing, and so cannot take over the backfill's rows.
-	if !isComplete || b == nil {
+	if fill == nil || !fill.isComplete() || b == nil {
 		return nil, fill.Discard()
 	}
 	hasSameRows := fill.view.hasSameRowsAs(rel) && fill.Rel.AppendOnly == rel.AppendOnly && fill.Rel.KeepsRows == rel.KeepsRows
-	if !hasSameRows {
+	if !hasSameRows || !fill.fitsDrafts(t) {
 		return nil, fill.Discard()
 	}
 	fill.end()
+	fill.isAdopted = true
 	fill.view.rel, fill.view.role = rel, serving
 	if fill.replaces {
 		return fill.view, nil
@@ -171,6 +189,11 @@ func (b *Backfill) fill(t *Step) error {
 	b.from = nil
 	defer func() { _ = from.Release() }()
 	defer func() { t.BackfilledRows = v.stats.read.Load() }()
+	defer v.releaseDrafts()
+	if areComplete, err := b.openSources(); !areComplete {
+		b.outdated = true
+		return err
+	}
 	if err := t.prepareFill(b.ctx, v, from.Value); err != nil {
 		return err
 	}
@@ -182,10 +205,10 @@ func (b *Backfill) fill(t *Step) error {
 	b.task.scheduler.LetGo()
 	v.updateAccount()
 	// A row on which the query fails makes the statement that creates the view fail, unless the view skips such rows.
-	v.failsOnFault = !b.Rel.SkipsFaults()
+	v.failsOnFault = !b.Rel.SkipsFaults() && !b.request.IsTentative
 	defer func() { v.failsOnFault = false }()
 	if !b.replaces {
-		return v.compute(b.ctx, viewstore.ReadingOf(from.Value), b.storeDelta)
+		return v.compute(b.ctx, viewstore.ReadingOf(from.Value), func(d delta.Delta) error { return b.storeDelta(t, d) })
 	}
 	if err := v.compare(b.ctx, viewstore.ReadingOf(from.Value)); err != nil {
 		return err
@@ -228,7 +251,7 @@ func (b *Backfill) step(t *Step) error {
 		return nil
 	}
 	if len(t.findChanged(v)) > 0 {
-		if err := t.feed(b.ctx, v, func(bool) error { return b.storeResult() }); err != nil {
+		if err := t.feed(b.ctx, v, func(bool) error { return b.storeResult(t) }); err != nil {
 			return err
 		}
 	}
@@ -249,7 +272,7 @@ func (b *Backfill) step(t *Step) error {
 }
 
 // storeResult stores the output of the circuit's last step, and evicts the state if it does not fit into memory.
-func (b *Backfill) storeResult() error {
+func (b *Backfill) storeResult(t *Step) error {
 	v := b.view
 	if v.stepErr != nil {
 		return v.stepErr
@@ -257,7 +280,7 @@ func (b *Backfill) storeResult() error {
 	d := v.out
 	v.out = delta.Delta{}
 	defer d.Release()
-	if err := b.storeOutput(d); err != nil {
+	if err := b.storeOutput(t, d); err != nil {
 		return err
 	}
 	// updateAccount reports whether the state of all views fits into memory. If it still does not after the eviction, the backfill fails,
@@ -275,10 +298,10 @@ func (b *Backfill) storeResult() error {
 
 // storeOutput passes the output d of a step to storeDelta. If the step's output was too large for memory, the circuit has moved some of
 // it to view.pending, and storeOutput passes that part on too.
-func (b *Backfill) storeOutput(d delta.Delta) error {
+func (b *Backfill) storeOutput(t *Step, d delta.Delta) error {
 	v := b.view
 	if b.replaces || v.pending == nil {
-		return b.storeDelta(d)
+		return b.storeDelta(t, d)
 	}
 	overflowed := v.pending
 	v.pending = nil
@@ -288,17 +311,29 @@ func (b *Backfill) storeOutput(d delta.Delta) error {
 	}
 	return overflowed.EmitPieces(func(piece delta.Delta, _ bool) error {
 		defer piece.Release()
-		return b.storeDelta(piece)
+		return b.storeDelta(t, piece)
 	})
 }
 
 // storeDelta stores a change of the view's result. For a replacement it adds the change to view.pending. For a new view it writes the
-// rows to the view's store, where they are hidden from queries until the definition commits.
-func (b *Backfill) storeDelta(d delta.Delta) error {
+// rows to the view's store, where they are hidden from queries until the definition commits, and passes them to the backfills that read it.
+func (b *Backfill) storeDelta(t *Step, d delta.Delta) error {
 	if b.replaces {
 		return b.view.pending.Add(d, 1)
 	}
-	return b.staged.Stage(b.ctx, b.since, d)
+	if err := b.staged.Stage(b.ctx, b.since, d); err != nil || !t.IsRead || d.Len() == 0 {
+		return err
+	}
+	o, id := b.view.o, b.Rel.ID
+	d.Relation, d.From, d.To = id, t.From, t.To
+	passOn := func(piece delta.Delta, _ bool) error {
+		return o.Changes.Add(id, changes.Chunk{Tick: t.Ticks.To}, changes.Deltas{id: piece})
+	}
+	if b.Rel.AppendOnly {
+		return viewstore.EachUnweighted(&o.Options, d, passOn)
+	}
+	d.Rows.Retain()
+	return passOn(d, true)
 }
 
 // MustComputeInStep reports whether a view cannot be backfilled in the background, and must instead be computed in the step whose tick
@@ -310,7 +345,8 @@ func (b *Backfill) storeDelta(d delta.Delta) error {
 //   - The view has a state machine that processes rows once the watermark has passed them (FillsByTime). A backfill cannot advance the
 //     watermark, because rows that arrive meanwhile must not count as late, so the state machine would hold all stored rows.
 //   - The view reads a downsampling view with a retention. Followers and replays must agree on which time buckets had expired.
-//   - Both views have emit = 'on_window_close' and the new view is append-only, so it needs to know how much input the old one has processed.
+//   - Both views have emit = 'on_window_close' and the new view is append-only, so it needs to know how much input the old one has
+//     processed, unless it is reprocessed.
 //   - The replaced view keeps the results of expired input, so the new view needs its stored rows.
 //   - Downsampling views read the replaced view, and may have to be computed again in the same tick: see resetAfterInputFill.
 func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bool {
@@ -333,7 +369,7 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 		return false
 	}
 	was := old.Latest()
-	if was.Rel.Final && v.rel.Final && v.rel.AppendOnly {
+	if was.Rel.Final && v.rel.Final && v.rel.AppendOnly && v.rel.Reprocessed == was.Rel.Reprocessed {
 		return true
 	}
 	if o.preservesHistory(was.Rel, was.compiled, snap) {

@@ -66,7 +66,11 @@ func (k *Task) read(t *Step, own heap.Reader, fn func(*viewstore.Reading)) error
 func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(delta.Delta) error) error {
 	// The expected number of input rows lets the view's status show the progress.
 	for _, id := range v.program.Unread() {
-		v.stats.total.Add(v.o.estimateRows(from, id))
+		if d := v.drafts[id]; d != nil {
+			v.stats.total.Add(d.estimateRows(v.o, from))
+		} else {
+			v.stats.total.Add(v.o.estimateRows(from, id))
+		}
 	}
 	if v.task != nil && v.role == serving {
 		v.task.checkHeld(from)
@@ -77,10 +81,14 @@ func (v *view) compute(ctx context.Context, from *viewstore.Reading, yield func(
 	v.faults.replacesStored = true
 	defer func() { v.reading = nil }()
 	read := func(id delta.RelationID, columns []int, yield func(processors.Batch) error) error {
-		return from.ScanInput(ctx, id, columns, v.o.PieceRows(), v.o.PieceBytes(), func(b processors.Batch) error {
+		counted := func(b processors.Batch) error {
 			defer v.stats.read.Add(int64(b.Len()))
 			return yield(b)
-		})
+		}
+		if d := v.drafts[id]; d != nil {
+			return d.scan(ctx, v.o, from, columns, counted)
+		}
+		return from.ScanInput(ctx, id, columns, v.o.PieceRows(), v.o.PieceBytes(), counted)
 	}
 	v.setMoment(ivm.Moment{Now: from.Now, Ahead: v.role == backfilling, AwaitsCorrection: v.awaitsCorrection()})
 	err := v.runGuarded(ctx, func(ctx context.Context) error {

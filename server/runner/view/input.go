@@ -29,11 +29,14 @@ type changedInput struct {
 // findChanged returns the inputs that change in a step.
 func (t *Step) findChanged(v *view) (list []changedInput) {
 	for _, in := range t.Inputs {
-		if !slices.Contains(v.inputs, in.Relation) {
+		if !slices.Contains(v.inputs, in.Relation) || slices.Contains(t.takenInputs, in.Relation) {
 			continue
 		}
 		chunks := t.task.o.Changes.Range(in.Relation, t.Ticks.From, t.Ticks.To)
 		rel, ok := t.Frame.Catalog.ByID(in.Relation)
+		if d := v.drafts[in.Relation]; d != nil {
+			rel, ok = d.rel, true
+		}
 		if len(chunks) == 0 || !ok {
 			continue
 		}

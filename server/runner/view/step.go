@@ -75,6 +75,8 @@ type Step struct {
 	Result
 
 	task *Task
+	// takenInputs are the tables whose changes in this step the adopted backfill has already.
+	takenInputs []delta.RelationID
 	// expiryPausedAt is the time at which the log was resumed after a point-in-time restore, or at which its clock jumped. Nothing expires
 	// for one retention period after that. The value is read once per step, and knowsExpiryPause is set once it has been read. It must stay
 	// the same throughout the step, because a large step calls the circuit several times, and the time buckets of a downsampling view must

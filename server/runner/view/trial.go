@@ -16,7 +16,7 @@ import (
 // backfilled, and so is computed only after the commit. If the view exceeded a limit then, it would be too late to keep the old query.
 // old is the task of the view that is being replaced, or nil.
 func (b *Backfill) NeedsTrial(old *Task) bool {
-	if old == nil || b.view.program.Stateless {
+	if old == nil || b.view.program.Stateless || b.readsRedefined {
 		return false
 	}
 	was := old.Latest()

@@ -82,6 +82,8 @@ type view struct {
 	// reading gives access to all rows of the inputs. It is set while the circuit is computed from those rows, and during each step of a view
 	// without an incremental form.
 	reading *viewstore.Reading
+	// drafts has the inputs that a backfill must not read as they are committed (drafts.go).
+	drafts map[delta.RelationID]*draft
 
 	// recentWorkMemory estimates the working memory of recent steps.
 	recentWorkMemory limit.Bytes
@@ -162,7 +164,12 @@ func (v *view) setMoment(m ivm.Moment) {
 func (v *view) step(ctx context.Context, deltas map[delta.RelationID]delta.Delta, to log.Position, m ivm.Moment) {
 	v.account.ResetPeak()
 	v.stepErr = v.runGuarded(ctx, func(ctx context.Context) (err error) {
-		m.Ahead = v.role == backfilling
+		if err := v.convertDrafts(ctx, deltas); err != nil {
+			return err
+		}
+		if m.Ahead = v.role == backfilling; m.Ahead {
+			m.Catalog = v.compiledIn
+		}
 		// m.Shared marks a step that all members of a cluster take. It is cleared for the steps of a backfill (m.Ahead) and for the step that
 		// commits the view's definition (sharedFillAt), because a member that has run no backfill does not take those steps.
 		m.Shared = m.Shared && !m.Ahead && v.sharedFillAt != to

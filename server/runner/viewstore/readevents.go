@@ -32,6 +32,11 @@ var ErrPastLost = errors.New("the rows of an append-only view have been replaced
 // HeadOf returns the range of row numbers (the head) that an append-only view has at the Position r.At. If the view's store is ahead of
 // that Position, HeadOf finds the later rows in the view's journal, which still has all of them, and excludes them.
 func (r *Reading) HeadOf(id delta.RelationID) (head, error) {
+	if r.isStaged { // Staged rows have no head, and are all in the column store.
+		if of, ok := r.ColumnsOf(id); ok {
+			return head{Next: of.Derived.Next}, nil
+		}
+	}
 	h, err := readHead(r.RowsOf(id), id)
 	if err != nil || !r.Ahead {
 		return h, err

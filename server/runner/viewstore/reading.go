@@ -44,6 +44,8 @@ type Reading struct {
 	Ahead bool
 	// WithoutEvents leaves out all rows of sharded streams and append-only views.
 	WithoutEvents bool
+	// isStaged is set if the views are those of backfills.
+	isStaged bool
 }
 
 // ReadingOf returns a Reading of v, a snapshot of the whole database.
@@ -62,6 +64,21 @@ func ReadViews(o *tick.Options, views heap.Reader, fn func(*Reading) error) erro
 	}
 	defer func() { _ = snap.Close() }()
 	return fn(&Reading{RowsOf: func(delta.RelationID) heap.Reader { return views }, ColumnsOf: snap.Relation})
+}
+
+// ReadStaged returns a Reading of the rows that backfills have staged so far, for the views of the catalog snap that are not committed. The
+// caller must call release.
+func ReadStaged(o *tick.Options, snap *catalog.Snapshot) (_ *Reading, release func(), _ error) {
+	views, err := o.Views.Snapshot()
+	if err != nil {
+		return nil, nil, err
+	}
+	columns, err := o.Columnar.DerivedSnapshot()
+	if err != nil {
+		return nil, nil, errors.Join(err, views.Close())
+	}
+	r := &Reading{Catalog: snap, RowsOf: func(delta.RelationID) heap.Reader { return views }, ColumnsOf: columns.Relation, isStaged: true}
+	return r, func() { _, _ = views.Close(), columns.Close() }, nil
 }
 
 // ReadPast calls fn with a Reading of the relations as they were at the newest checkpoint. snap, at and now are that checkpoint's
