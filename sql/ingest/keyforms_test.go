@@ -112,7 +112,7 @@ func TestAnUnappliedDeleteIsAnAlarm(t *testing.T) {
 			t.Errorf("the alarm of %s is not %v: %s", table, want, health)
 		}
 	}
-	s.exec("CREATE TABLE mirror (id int PRIMARY KEY)", "CREATE TABLE doubtful (id int PRIMARY KEY)", "INSERT INTO doubtful VALUES (1234), (825373492)")
+	s.exec("CREATE TABLE mirror (id int PRIMARY KEY) WITH (partitions = 2)", "CREATE TABLE doubtful (id int PRIMARY KEY)", "INSERT INTO doubtful VALUES (1234), (825373492)")
 	s.produce("mirror", "", "junk")
 	wantAlarm("mirror", false)
 	for range 2 {

@@ -14,6 +14,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // After a definition has changed, records that were rejected may fit. Retry appends a copy of each such record to the same topic. It works in
@@ -92,6 +93,8 @@ type retry struct {
 	rewritten  map[string]bool
 	searchedTo []int64
 	oldest     log.Position
+	// lastTruncate is the last truncate event that search has met.
+	lastTruncate recordOrder
 }
 
 // recordOrder is a record's place among those of its topic. A record of a Kafka transaction takes effect at its commit.
@@ -246,8 +249,14 @@ func (r *retry) search(ctx context.Context) (err error) {
 			if _, isCopy := r.codec.retriedFrom(rec); isCopy || r.isRejected(o) {
 				return true, nil
 			}
-			key, _, err := r.codec.findRowKey(rec, o.partition)
+			key, passes, err := r.codec.findRowKey(rec, o.partition)
+			isTruncate := false
+			if !passes && err == nil {
+				isTruncate, err = r.codec.IsTruncateEvent(rec, o.partition)
+			}
 			switch last, wanted := r.newest[string(key)]; {
+			case isTruncate && r.lastTruncate.before(o):
+				r.lastTruncate = o
 			case wanted && hasHeader(rec, rewrittenHeader):
 				r.rewritten[string(key)] = true
 			case wanted && last.before(o):
@@ -263,15 +272,19 @@ func (r *retry) search(ctx context.Context) (err error) {
 func (r *retry) copy(ctx context.Context, list []candidate) error {
 	for range retryAttempts {
 		var a log.Append
-		if len(r.newest) > 0 {
+		if r.codec.Relation.Kind == catalog.Table || len(r.newest) > 0 {
 			if err := r.search(ctx); err != nil {
 				return err
 			}
+		}
+		if len(r.newest) > 0 {
 			for i, end := range r.searchedTo {
 				a.Expect = append(a.Expect, log.Expect{Partition: log.Partition{Topic: r.codec.Relation.Topic, Index: int32(i)}, NextOffset: end})
 			}
 		}
-		current := slices.DeleteFunc(slices.Clone(list), func(c candidate) bool { return c.rowKey != "" && c.before(r.newest[c.rowKey]) })
+		current := slices.DeleteFunc(slices.Clone(list), func(c candidate) bool {
+			return c.before(r.lastTruncate) || c.rowKey != "" && c.before(r.newest[c.rowKey])
+		})
 		err := r.produce(ctx, a, current)
 		if err == nil {
 			r.counts.Superseded += int64(len(list) - len(current))

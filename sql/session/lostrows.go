@@ -63,7 +63,11 @@ func (d *Database) checkOnlyAdded(ctx context.Context, rel *catalog.Relation, at
 		acts := func(a catalog.Action) bool { return a != catalog.NoAction && a != catalog.Restrict }
 		return acts(fk.OnDelete) || acts(fk.OnUpdate)
 	})
-	keys := addedKeys{rel: then, finder: ingest.NewKeyFinder(d.o.Catalog, then, d.o.Codec), seen: map[string]bool{}}
+	codec, err := d.o.Codec(then)
+	if err != nil {
+		return err
+	}
+	keys := addedKeys{rel: then, codec: codec, finder: ingest.NewKeyFinder(d.o.Catalog, then, d.o.Codec), seen: map[string]bool{}}
 	topic, _ := d.o.Log.TopicByID(rel.Topic)
 	var count int64
 	for i := range topic.Partitions {
@@ -127,6 +131,7 @@ func (d *Database) checkNoEventWasGone(_ context.Context, rel *catalog.Relation,
 // addedKeys are the keys of a table's records.
 type addedKeys struct {
 	rel    *catalog.Relation
+	codec  *ingest.Codec
 	finder *ingest.KeyFinder
 	seen   map[string]bool
 }
@@ -152,6 +157,11 @@ func (k *addedKeys) add(b record.Batch, effect log.Effect) error {
 		}
 		if r.Value == nil || key != nil && k.seen[string(key)] {
 			return errMayHaveLost
+		}
+		if key == nil {
+			if isTruncate, err := k.codec.IsTruncateEvent(r, effect.Partition.Index); isTruncate || err != nil {
+				return cmp.Or(err, errMayHaveLost)
+			}
 		}
 		k.seen[string(key)] = true
 	}

@@ -113,6 +113,9 @@ func (in *admission) admit(ctx context.Context) (*log.Ticket, error) {
 		return in.submit(in.request)
 	case slices.ContainsFunc(in.relations, func(r *catalog.Relation) bool { return r.Events != nil }):
 		return in.admitEvents(ctx)
+	case slices.ContainsFunc(in.batches, func(b relationBatch) bool { return b.rows.Truncates(in.seq.o.Catalog.Current(), b.rel) }):
+		in.request.Attachment = admittedMarker{}
+		return in.seq.admitUnknownKeys(in.relations, func() (*log.Ticket, error) { return in.submit(in.request) })
 	}
 	in.seq.mu.Lock()
 	defer in.seq.mu.Unlock()

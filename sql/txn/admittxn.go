@@ -54,13 +54,13 @@ func (s *Sequencer) admitTxn(ctx context.Context, relations []*catalog.Relation,
 		}
 	}
 	if !fits {
-		return s.admitLargeTxn(relations, submit)
+		return s.admitUnknownKeys(relations, submit)
 	}
 	return s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) { s.noteProducedRows(r, changes[r], t) })
 }
 
 // decodeTxn decodes the batches of a Kafka transaction into the row changes of each table among relations. fits is false if the changes are
-// too large to keep in memory, which Options.Spill limits, and they are then incomplete.
+// too large to keep in memory, which Options.Spill limits, or include a truncate event. They are then incomplete.
 func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.PartitionBatch) (changes map[*catalog.Relation]*ingest.Decoded, fits bool, _ error) {
 	changes = map[*catalog.Relation]*ingest.Decoded{}
 	room := s.o.Spill
@@ -83,7 +83,7 @@ func (s *Sequencer) decodeTxn(relations []*catalog.Relation, batches []log.Parti
 				return changes, false, nil
 			}
 			d, err := codec.DecodeWithin(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, room)
-			if errs.Is(err, errs.Limit) {
+			if errs.Is(err, errs.Limit) || err == nil && d.Truncates(s.o.Catalog.Current(), r) {
 				all.Keys.Add(d.Keys)
 				return changes, false, nil
 			}
@@ -108,7 +108,7 @@ func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.
 		return nil, errAdmitAgain
 	}
 	t, err := submit()
-	if err != nil || t.Position.IsZero() { // a zero Position means a retry: the transaction had already ended
+	if err != nil || t.Position.IsZero() || t.Duplicate { // a retry: the transaction had already ended, or the log has the batch
 		return t, err
 	}
 	s.mu.lastAppend = t
@@ -122,9 +122,9 @@ func (s *Sequencer) orderTxn(relations []*catalog.Relation, submit func() (*log.
 	return t, nil
 }
 
-// admitLargeTxn submits the commit of a Kafka transaction that is too large to decode in memory, so its keys are unknown. Like any produced
+// admitUnknownKeys submits a truncate event, or the commit of a Kafka transaction that is too large to decode in memory. Like any produced
 // record, it aborts the holders of conflicting locks instead of waiting for them.
-func (s *Sequencer) admitLargeTxn(relations []*catalog.Relation, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
+func (s *Sequencer) admitUnknownKeys(relations []*catalog.Relation, submit func() (*log.Ticket, error)) (*log.Ticket, error) {
 	// owner is a placeholder transaction that holds the table locks.
 	owner := s.Begin(ReadCommitted)
 	t, err := s.orderTxn(relations, submit, func(r *catalog.Relation, t *log.Ticket) {

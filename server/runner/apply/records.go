@@ -247,6 +247,9 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 	if err := a.removeRetried(rel, d.Retried); err != nil {
 		return err
 	}
+	if d.Truncates(snap, rel) {
+		return a.applyWithTruncates(snap, rel, b, d)
+	}
 	if err := a.reject(snap, rel, b.Partition.Index, d.Faults); err != nil {
 		return err
 	}
