@@ -70,8 +70,8 @@ func (q *planner) leaveOutErasures(p *plan, firstLater int64) error {
 		times = append(times[:mostListed], "later")
 	}
 	if len(times) > 0 {
-		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them, "+
-			"except from a table that got its declaration or its primary key after the target. "+
+		p.warnings = append(p.warnings, "keys were erased after the target: the first start erases them again, with the rows that cascade from them. "+
+			"It fails if their table got its declaration or its primary key after the target. "+
 			"--without-erasure leaves out one that was a mistake; their times are "+strings.Join(times, ", "))
 	}
 	return nil

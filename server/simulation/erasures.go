@@ -43,7 +43,7 @@ func (r *run) erase(o Operation) error {
 	if o.has("ledger") {
 		relation, column, key = "ledger", "k", "k"+key
 	}
-	rows, err := r.client.rows(r.leader(), fmt.Sprintf("SELECT erase_key('%s', '%s') AS id", relation, key))
+	rows, err := r.client.rows(r.leader(), "SET miracledb.partial_erasure = on", fmt.Sprintf("SELECT erase_key('%s', '%s') AS id", relation, key))
 	result, notes := outcomeOfSQL(err), r.source.notes[[2]string{relation, key}]
 	r.trace.printf("%v: erasure of %v", result, notes)
 	r.model.record(result, func(w *world) { w.erase(relation, column, key) })

@@ -34,6 +34,8 @@ type Session interface {
 	// MayWrite fails in a read-only transaction. what names the function.
 	MayWrite(what string) error
 	MayReadPast() error
+	// AcceptsPartialErasure returns miracledb.partial_erasure.
+	AcceptsPartialErasure() bool
 	// ReadsSince returns the Position from which the role may read the past of a relation.
 	ReadsSince(*catalog.Relation) log.Position
 

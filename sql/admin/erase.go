@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -81,6 +82,9 @@ func (p *Procedures) newErasure(rel *catalog.Relation, key row.Row) *catalog.Era
 		sameKey := slices.Equal(then.ErasableKey(), columns) && then.KeyEra == rel.KeyEra
 		if !sameKey || slices.ContainsFunc(columns, func(i int) bool { return !keepsText(then.Columns[i].Type, rel.Columns[i].Type) }) {
 			e.Unreached = []catalog.Copy{{Kind: "earlier primary key", Name: rel.TopicName}}
+			if d := digestOfMark(e, describeKey(then.Relation)); then.ErasableKey() != nil && !slices.Contains(e.Former, d) {
+				e.Former = append(e.Former, d)
+			}
 		}
 		if !sameKey {
 			continue
@@ -89,10 +93,29 @@ func (p *Procedures) newErasure(rel *catalog.Relation, key row.Row) *catalog.Era
 			e.Former = append(e.Former, d)
 		}
 	}
+	for era := range layouts[0].KeyEra { // Dropped tables have had other keys over the topic.
+		e.Former = append(e.Former, digestOfMark(e, describeEra(era)))
+	}
 	if layouts[0].Starts != nil && rel.Events == nil && len(p.o.Purges.Backups()) > 0 {
 		e.Unreached = append(e.Unreached, catalog.Copy{Kind: "topic before its table", Name: rel.TopicName})
 	}
 	return e
+}
+
+// digestOfMark stands for a key that has no digest under an earlier definition. It is listed with the key's digests, so a server that was
+// restored to that definition learns that it cannot repeat the erasure. The time spreads the marks over the log's properties.
+func digestOfMark(e *catalog.Erasure, definition string) log.KeyDigest {
+	return log.DigestOf(e.Topic, fmt.Appendf(nil, "%d %s", e.Time, definition))
+}
+
+func describeEra(era uint32) string { return fmt.Sprintf("era %d", era) }
+
+func describeKey(rel *catalog.Relation) string {
+	text := describeEra(rel.KeyEra)
+	for _, i := range rel.ErasableKey() {
+		text += fmt.Sprintf(" %d:%d:%d", i, rel.Columns[i].Type.OID, rel.Columns[i].Type.Mod)
+	}
+	return text
 }
 
 // keepsText reports whether a cast leaves the text of each value as it is, so that the old key can be told from the new key.
@@ -186,7 +209,7 @@ func (p *Procedures) findCopies(ctx context.Context, w *write.Table, erasures []
 // record adds erasures to the transaction and to the audit log.
 func (p *Procedures) record(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure, atStart bool) error {
 	for _, e := range erasures {
-		if err := p.changer.RecordErasure(ctx, rel, e, atStart); err != nil {
+		if err := p.changer.RecordErasure(ctx, rel, e, atStart, p.s.AcceptsPartialErasure()); err != nil {
 			return err
 		}
 		p.s.Audit("erasure", fmt.Sprintf("erasure %d of a key of %s.%s", e.ID, rel.Schema, rel.Name))
@@ -230,13 +253,27 @@ func (p *Procedures) findRecords(ctx context.Context, w *write.Table, erasures m
 	})
 }
 
+// checkRepeatable fails if a restored relation lacks the key by which an erasure has named its rows.
+func checkRepeatable(rel *catalog.Relation, erasures []*catalog.Erasure) error {
+	var options []string
+	key, era := describeKey(rel), describeEra(rel.KeyEra)
+	for _, e := range erasures {
+		if rel.ErasableKey() == nil || e.Digest == digestOfMark(e, key) || e.Digest == digestOfMark(e, era) {
+			options = append(options, "--without-erasure "+time.Unix(0, e.Time).UTC().Format(time.RFC3339Nano))
+		}
+	}
+	if len(options) == 0 {
+		return nil
+	}
+	slices.Sort(options)
+	return errs.New(errs.Invalid, "the restore brings erased rows back, because %q got its declaration or its primary key after the target", rel.Name).
+		WithHint("Restore to a later moment. To accept these rows, restore again with %s", strings.Join(slices.Compact(options), " "))
+}
+
 // EraseAgain repeats and commits the erasures that a restore has taken back.
 func (p *Procedures) EraseAgain(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure) error {
-	if rel.ErasableKey() == nil {
-		if err := p.changer.RecordSkipped(ctx, erasures); err != nil {
-			return err
-		}
-		return p.s.Commit(ctx)
+	if err := checkRepeatable(rel, erasures); err != nil {
+		return err
 	}
 	for _, child := range p.s.Catalog().Referring(rel.ID) { // The restored rows that refer to a key may be others than those erased with it.
 		for _, e := range erasures {

@@ -17,8 +17,8 @@ import (
 )
 
 // This file is the catalog's part of erase_key. The materialized views over the relation are computed again, except those that would lose
-// other rows by that (kept views). The erasure lists such views, and the other copies that it cannot remove, as unreached. A member is one
-// relation of a publication.
+// other rows by that (kept views). An erasure that accepts such views lists them as unreached, with the other copies that it cannot remove.
+// A member is one relation of a publication.
 
 // LockForErasure checks that the database can erase keys, and takes the catalog lock, so that no view is created from the rows meanwhile.
 func (s *Changer) LockForErasure(ctx context.Context) error {
@@ -34,8 +34,9 @@ func (s *Changer) LockForErasure(ctx context.Context) error {
 
 // RecordErasure adds an erasure from a relation to the transaction, and has the relation's views computed again with the commit. A retraction
 // would not do: the circuits over a stream take none, and any circuit's memory and checkpoint may keep the bytes of a retracted row.
-// repeated is set for an erasure that a restored server repeats as it starts, and that nothing may therefore refuse.
-func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *catalog.Erasure, repeated bool) error {
+// repeated is set for an erasure that a restored server repeats as it starts, and that nothing may therefore refuse. Any other fails if a view
+// would keep the rows, unless partial is set.
+func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *catalog.Erasure, repeated, partial bool) error {
 	d, err := s.defineAlone(ctx)
 	if err != nil {
 		return err
@@ -64,27 +65,27 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 			keepInputs(snap, r, kept)
 		}
 	}
-	withoutViews := len(e.Unreached)
+	var keeping []string
+	derived = slices.DeleteFunc(derived, func(r *catalog.Relation) bool { return r.Kind != catalog.MaterializedView })
 	for _, view := range derived {
-		if view.Kind != catalog.MaterializedView {
-			continue
-		}
 		if slices.ContainsFunc(snap.WithSources(view), func(r *catalog.Relation) bool { return kept[r.ID] != "" }) {
-			e.NoteUnreached(cmp.Or(kept[view.ID], "view of an unreached view"), view.Schema+"."+view.Name)
-		}
-		if kept[view.ID] == "" {
-			e.Views = append(e.Views, view.ID)
-			if err := d.computeWithout(view, repeated); err != nil {
-				return err
-			}
+			kind, name := cmp.Or(kept[view.ID], "view of an unreached view"), view.Schema+"."+view.Name
+			e.NoteUnreached(kind, name)
+			keeping = append(keeping, name+" ("+kind+")")
 		}
 	}
-	if len(e.Unreached) > withoutViews && !repeated {
-		var names []string
-		for _, c := range e.Unreached[withoutViews:] {
-			names = append(names, c.Name)
+	if len(keeping) > 0 && !repeated && !partial {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "the key of %q would stay in views that cannot be computed again: %s", rel.Name, strings.Join(keeping, ", ")).
+			WithHint("Drop these views first. To erase the key everywhere else, SET miracledb.partial_erasure = on.")
+	}
+	for _, view := range derived {
+		if kept[view.ID] != "" {
+			continue
 		}
-		s.warn(codes.Warning, "the erased data may stay in views that cannot be computed again: %s; erasure_status() gives the reasons", strings.Join(names, ", "))
+		e.Views = append(e.Views, view.ID)
+		if err := d.computeWithout(view, repeated); err != nil {
+			return err
+		}
 	}
 	if history, ok := s.db.o.Log.Topic("__query_history"); ok { // the texts of statements over HTTP
 		e.NoteUnreached(catalog.QueryHistory, history.Name)
@@ -112,22 +113,11 @@ func (d *definer) formerReaders(rel *catalog.Relation) []*catalog.Relation {
 	})
 }
 
-// RecordSkipped adds erasures to the transaction that a restore cannot repeat.
-func (s *Changer) RecordSkipped(ctx context.Context, erasures []*catalog.Erasure) error {
-	d, err := s.defineAlone(ctx)
-	for i := 0; i < len(erasures) && err == nil; i++ {
-		e := erasures[i]
-		e.ID, e.Skipped = d.id(), true
-		err = d.add(&catalog.Record{ID: e.ID, Erasure: e})
-	}
-	return err
-}
-
 // inheritErasures prepares a relation that is declared over an existing topic.
 func (s *Changer) inheritErasures(rel *catalog.Relation, topic string) {
 	rel.KeyEra = s.db.o.Catalog.KeyEraOf(rel)
 	if slices.ContainsFunc(s.db.o.Catalog.SkippedErasures(), func(e *catalog.Erasure) bool { return e.Topic == rel.Topic }) {
-		s.warn(codes.Warning, "a restore has brought erased keys back into topic %q: erase them again", topic)
+		s.warn(codes.Warning, "a restore by an earlier release has brought erased keys back into topic %q: erase them again", topic)
 	}
 }
 

@@ -29,6 +29,10 @@ func (s adminAdapter) Written() *write.Transaction { return s.writeTx() }
 
 func (s adminAdapter) ReadsSince(rel *catalog.Relation) log.Position { return s.readsSince(rel) }
 
+func (s adminAdapter) AcceptsPartialErasure() bool {
+	return s.settings.Value("miracledb.partial_erasure") == "on"
+}
+
 func (s adminAdapter) Relation(id delta.RelationID) (*catalog.Relation, error) {
 	return s.relationOf(id)
 }

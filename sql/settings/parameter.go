@@ -56,6 +56,8 @@ var own = []*Parameter{
 		Category: "MiracleDB", Short: "A follower refuses queries while its age is above this. 0 means no limit."},
 	{Name: "miracledb.route", Type: "enum", Context: "user", Values: []string{"auto", "row", "analytic"}, Default: "auto",
 		Category: "MiracleDB", Short: "Which executor answers a query."},
+	{Name: "miracledb.partial_erasure", Type: "bool", Context: "user", Default: "off", Category: "MiracleDB",
+		Short: "Whether erase_key accepts views that keep the key."},
 	// A time, or a Position of the log; "": the present.
 	{Name: "miracledb.as_of", Type: "string", Context: "user", Category: "MiracleDB", Short: "The moment that queries read: a time, or a position of the log."},
 	{Name: "miracledb.claims", Type: "string", Context: "internal", Default: "{}", Category: "MiracleDB", Short: "The claims of the user's JWT, as JSON."},

@@ -14,7 +14,8 @@ type Erasure struct {
 	log.Erased
 	ID   delta.RelationID `json:"id"`
 	Role string           `json:"role"`
-	// Former are the digests of the key under the types that its columns had earlier, for a restore to that time.
+	// Former are the digests of the key under the types that its columns had earlier, for a restore to that time. An earlier key that
+	// cannot name the row has a digest of its definition instead.
 	Former []log.KeyDigest `json:"former,omitempty"`
 	// Rows counts the removed rows, and Rejected are the removed rejected records.
 	Rows     int64        `json:"rows"`
@@ -22,7 +23,7 @@ type Erasure struct {
 	// Views are the materialized views that the same append recomputes.
 	Views     []delta.RelationID `json:"views,omitempty"`
 	Unreached []Copy             `json:"unreached,omitempty"`
-	// Skipped is set if a restore could not repeat the erasure, because the topic had no relation with a key at the restored time.
+	// Skipped is set if a restore by an earlier release could not repeat the erasure, because the topic had no relation with a key.
 	// Such a record removes nothing. It keeps a later start from erasing the rows that the key has got since.
 	Skipped bool `json:"skipped,omitempty"`
 

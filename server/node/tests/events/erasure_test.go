@@ -195,7 +195,9 @@ func TestErasureNamesCopies(t *testing.T) {
 
 	nodetest.Exec(t, c, "CREATE PUBLICATION w FOR TABLE e WITH (webhook = '"+hook.URL+"')", "SELECT erase_key('e', 'nobody')")
 	nodetest.Expect(t, c, `SELECT erasures('e')->0->'unreached' @> '[{"name": "w.dead"}, {"kind": "webhook"}]'`, "t")
-	nodetest.Exec(t, c, "DROP PUBLICATION w")
+	nodetest.Refused(t, c, "SELECT erase_key('v', 1)", "55000")
+	nodetest.Expect(t, c, "SELECT count(*), erasures('v') FROM v", "2|[]")
+	nodetest.Exec(t, c, "DROP PUBLICATION w", "SET miracledb.partial_erasure = on")
 	id := nodetest.Text(t, c, "SELECT erase_key('v', 1)")
 	nodetest.Expect(t, c, "SELECT string_agg(u->>'name', ' ' ORDER BY u->>'name') FROM jsonb_array_elements(erasure_status("+id+")->'unreached') u",
 		"out_copied out_counts out_v public.minutes")
@@ -228,7 +230,7 @@ func TestErasureSparesOtherKeys(t *testing.T) {
 	s, c := start(t)
 	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW input AS SELECT k FROM e", "CREATE MATERIALIZED VIEW recent WITH (retention = '1 day') AS SELECT k FROM input",
 		"CREATE MATERIALIZED VIEW sent AS SELECT k FROM e", "CREATE PUBLICATION p FOR TABLE sent WITH (topic = 'out')", "ALTER PUBLICATION p SET (enabled = false)",
-		"INSERT INTO e VALUES ('gone', '1')", "INSERT INTO e VALUES ('a', '2')", "INSERT INTO e VALUES ('a', '3')")
+		"SET miracledb.partial_erasure = on", "INSERT INTO e VALUES ('gone', '1')", "INSERT INTO e VALUES ('a', '2')", "INSERT INTO e VALUES ('a', '3')")
 	var token string
 	for events := fixture.SubscribeEvents(t, s.HTTP, "relation=e&from=0/0"); token == ""; {
 		line, err := events.ReadString('\n')
@@ -263,7 +265,7 @@ func TestErasureAfterMigrations(t *testing.T) {
 	if s.Stop(t); filesWith(t, s.Data, erased) != nil || filesWith(t, s.Data, `"id":2,"ext":"1"`) == nil {
 		t.Error("the purge has read old records by the new names")
 	}
-	c = nodetest.StartOn(t, fixture.MustRestore(t, repo, before)).Connect(t)
+	c = restoreWithErasedRows(t, repo, before, nodetest.StartOn(t, s.Data).Connect(t), "rekeyed").Connect(t)
 	nodetest.Expect(t, c, "SELECT name, (SELECT id FROM rekeyed WHERE k = 2) FROM b", "bob|1")
 }
 

@@ -1,13 +1,20 @@
 package events_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"log/slog"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/miracledb/miracledb/backup"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -117,11 +124,33 @@ func TestRestoreBeforeTheDeclaration(t *testing.T) {
 	nodetest.Expect(t, c, `SELECT erasures('p')->0->'unreached' @> '[{"kind": "topic before its table"}]'`, "t")
 	fixture.BackUp(t, s, repo)
 
-	nodetest.Expect(t, nodetest.StartOn(t, fixture.MustRestore(t, repo, byID)).Connect(t), "SELECT owner FROM p WHERE id = 1", "2")
-	restored := nodetest.StartOn(t, fixture.MustRestore(t, repo, raw))
+	nodetest.Expect(t, restoreWithErasedRows(t, repo, byID, c, "p").Connect(t), "SELECT owner FROM p WHERE id = 1", "2")
+	restored := restoreWithErasedRows(t, repo, raw, c, "p")
 	nodetest.Exec(t, restored.Connect(t), byOwner, "UPDATE p SET id = 7 WHERE owner = 1")
 	restored.Stop(t)
 	nodetest.Expect(t, nodetest.StartOn(t, restored.Data).Connect(t), "SELECT id FROM p WHERE owner = 1", "7")
+}
+
+// restoreWithErasedRows wants a restored copy to refuse its start, and starts one that leaves out the erasures of some tables.
+func restoreWithErasedRows(t *testing.T, repo backup.Store, at time.Time, original *pgx.Conn, tables ...string) *nodetest.Server {
+	t.Helper()
+	free := node.Address{HostPort: "127.0.0.1:0", Asked: true}
+	n, err := node.Open(node.Config{Data: fixture.MustRestore(t, repo, at), PG: free, HTTP: free, Kafka: free}, slog.New(slog.DiscardHandler))
+	fixture.MustSucceed(t, err)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	if err := errors.Join(n.Run(ctx), n.Close()); err == nil || !strings.Contains(err.Error(), "brings erased rows back") {
+		t.Errorf("the copy ends with %v", err)
+	}
+	o := backup.RestoreOptions{Store: repo, Data: filepath.Join(t.TempDir(), "copy"), Target: backup.Target{Time: at}}
+	for _, table := range tables {
+		erasedAt, err := backup.ParseTime(nodetest.Text(t, original, "SELECT erasures('"+table+"')->0->>'time'"))
+		fixture.MustSucceed(t, err)
+		o.WithoutErasures = append(o.WithoutErasures, erasedAt)
+	}
+	_, err = node.Restore(t.Context(), o)
+	fixture.MustSucceed(t, err)
+	return nodetest.StartOn(t, o.Data)
 }
 
 func TestErasureAfterKeysGotOtherValues(t *testing.T) {
@@ -135,5 +164,5 @@ func TestErasureAfterKeysGotOtherValues(t *testing.T) {
 	nodetest.Exec(t, c, "SELECT erase_key('shifted', 1), erase_key('padded', 7), erase_key('widened', 1)")
 	nodetest.Expect(t, c, "SELECT erasures(r)->0->'unreached'->0->>'kind' FROM unnest('{shifted,padded,widened}'::regclass[]) r", "earlier primary key\nearlier primary key\nbackup")
 	fixture.BackUp(t, s, repo)
-	nodetest.Expect(t, nodetest.StartOn(t, fixture.MustRestore(t, repo, before)).Connect(t), "SELECT name, (SELECT count(*) FROM widened) FROM shifted WHERE k = 1", "Bob|0")
+	nodetest.Expect(t, restoreWithErasedRows(t, repo, before, c, "shifted", "padded").Connect(t), "SELECT name, (SELECT count(*) FROM widened) FROM shifted WHERE k = 1", "Bob|0")
 }

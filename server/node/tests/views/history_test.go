@@ -229,8 +229,8 @@ func TestWarningsOfRowsThatStay(t *testing.T) {
 		t.Error(w)
 	}
 	nodetest.Exec(t, c, "INSERT INTO e VALUES (2)", "CREATE MATERIALIZED VIEW recent WITH (retention = '1 day') AS TABLE e")
-	if w := warningsOf(t, s, "SELECT erase_key('e', 2)"); !strings.Contains(w, "cannot be computed again: public.recent;") {
-		t.Errorf("the erasure does not name the view that it leaves alone: %q", w)
+	if _, err := c.Exec(t.Context(), "SELECT erase_key('e', 2)"); !strings.Contains(fmt.Sprint(err), "cannot be computed again: public.recent (") {
+		t.Errorf("the erasure does not name the view that would keep the key: %v", err)
 	}
 }
 
