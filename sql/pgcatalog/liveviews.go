@@ -39,8 +39,8 @@ const liveViewsColumns = `9001 pg_catalog.miracledb_views v
 // LiveViews is a Session that knows what materialized views are doing, and how far they are behind the log.
 type LiveViews interface {
 	LiveViews() []version.Status
-	// ViewFaults returns the first faults of a view, with all their details.
-	ViewFaults(view *catalog.Relation, most int) []version.Fault
+	// ViewFaults returns the first faults of a view, with all their details. It fails if a shard does not answer.
+	ViewFaults(view *catalog.Relation, most int) ([]version.Fault, error)
 }
 
 // miracledbViews has a row for each materialized view of the database that the role may read, and for each that is being filled.
@@ -85,6 +85,9 @@ func miracledbViews(c *scan) {
 		}
 		if v.Backfilling {
 			f["progress"] = row.NewFloat(min(1, float64(v.Read)/float64(max(1, v.Total))))
+		}
+		if v.Unavailable != nil { // The counts would lack the other shards.
+			f["faults"], f["late_rows"] = row.Null, row.Null
 		}
 		switch {
 		case v.Broken != nil:

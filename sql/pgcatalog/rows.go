@@ -25,7 +25,7 @@ func Rows(s Session, rel *catalog.Relation) ([]row.Row, error) {
 		c.over = c.users()
 		r.rows(c)
 	}
-	return c.out, nil
+	return c.out, c.err
 }
 
 // keep starts the result with the rows that never change. The first scan in a database computes and caches them.
@@ -50,6 +50,8 @@ type scan struct {
 	// keeping is set while keep computes the rows that never change.
 	keeping bool
 	out     []row.Row
+	// err is set by a builder that cannot list all rows.
+	err error
 }
 
 // fields are a row's values by column. A column that is left out is NULL or, if it may not be, its type's zero.

@@ -29,7 +29,11 @@ func miracledbViewFaults(c *scan) {
 		if rel.Kind != catalog.MaterializedView || !c.showsView(rel) {
 			continue
 		}
-		for _, fault := range s.ViewFaults(rel, listedFaults) {
+		faults, err := s.ViewFaults(rel, listedFaults)
+		if c.err = err; err != nil {
+			return
+		}
+		for _, fault := range faults {
 			fault, _ = fault.Disclosed(c.snapshot, rel, c.readsAll())
 			f := fields{"schema": text(rel.Schema), "name": text(rel.Name), "sqlstate": text(fault.State), "error": text(fault.Message),
 				"key": some(fault.Row), "rows": num(fault.Count)}

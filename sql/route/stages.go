@@ -192,7 +192,7 @@ func (s *Frame) acquireAfterExchange(ctx context.Context, r *Route) (Version, er
 }
 
 // awaitExchange waits until the shards' partial results for the query's views are committed up to the Position needed. It does not wait if
-// the statement's snapshot is already fixed. If the log never grows (Options.Frozen), it only warns of a view that is behind.
+// the statement's snapshot is already fixed. If the log never grows (Options.Frozen), only a stale read accepts a view that is behind.
 func (s *Frame) awaitExchange(ctx context.Context, r *Route, needed log.Position) error {
 	view := s.o.Catalog.Current().ExchangedSources(r.relations...)[0]
 	switch tx := s.session.Tx(); {
@@ -204,10 +204,11 @@ func (s *Frame) awaitExchange(ctx context.Context, r *Route, needed log.Position
 		return nil
 	case s.o.Frozen:
 		behind, err := s.findBehind(ctx, r)
-		if behind != nil {
-			s.session.Warn(codes.Warning, "materialized view %q had not received the last results of the shards at the restored position", behind.Name)
+		if behind == nil || err != nil || s.session.Modes().Stale {
+			return err
 		}
-		return err
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "materialized view %q had not received the last results of the shards at the restored position", behind.Name).
+			WithHint("After SET miracledb.read = stale, a query reads the rows that the view had then. It catches up after a start with --brokers-resume.")
 	}
 	at, err := s.o.Shards.AwaitExchange(ctx, s.o.Log, s.o.Versions, r.relations, needed)
 	s.AdvanceReadPosition(at)

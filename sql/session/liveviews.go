@@ -193,7 +193,7 @@ const maxFaultsLag = 2 * time.Second
 
 // ViewFaults implements pgcatalog.LiveViews. It returns the first rows on which a view's query fails, and the argument most limits their number.
 // It first waits until the view has processed every commit, unless the view is too far behind.
-func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fault {
+func (e *environment) ViewFaults(view *catalog.Relation, most int) ([]version.Fault, error) {
 	o := &e.s.db.o
 	ctx, cancel := context.WithTimeout(e.s.statementContext(), maxFaultsLag-o.Circuits.Lag(view.ID))
 	defer cancel()
@@ -203,7 +203,7 @@ func (e *environment) ViewFaults(view *catalog.Relation, most int) []version.Fau
 		held, err = o.Versions.AcquireFor(ctx, views.Need{Views: version.IDs(view)})
 	}
 	if err != nil {
-		return nil // The view has no rows yet, or the server is stopping.
+		return nil, nil // The view has no rows yet, or the server is stopping.
 	}
 	defer func() { _ = held.Release() }()
 	list, _ := version.Faults(held.Value.View(view.ID).Rows(), view.ID, most) // A query of the view reports any error in its stored data.

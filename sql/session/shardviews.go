@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
@@ -29,7 +27,7 @@ const (
 	statusLag = 2 * time.Second
 )
 
-// askShards returns the status of the materialized views, combined over all shards. If the shards do not answer, it warns once and returns nil.
+// askShards returns the status of the materialized views, combined over all shards. If the shards do not answer, it sets shardsErr and returns nil.
 func (e *environment) askShards(request dist.StatusRequest) (all map[delta.RelationID]dist.ViewStatus) {
 	if e.shardsErr != nil {
 		return nil
@@ -46,9 +44,6 @@ func (e *environment) askShards(request dist.StatusRequest) (all map[delta.Relat
 		all, err = team.Status(ctx, o.Catalog, request)
 	}
 	e.shardsErr = err
-	if err != nil {
-		s.warn(codes.Warning, "the state of views over sharded streams is that of this node alone: %v", err)
-	}
 	return all
 }
 
@@ -88,20 +83,23 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 
 // withShardFaults returns the rows on which a view's query fails, from all shards. own are the failing rows that this node has stored for the
 // view, and the argument most limits the length of the result.
-func (e *environment) withShardFaults(view *catalog.Relation, own []version.Fault, most int) []version.Fault {
+func (e *environment) withShardFaults(view *catalog.Relation, own []version.Fault, most int) ([]version.Fault, error) {
 	relations := e.s.snapshot().InShards(view)
 	if relations == nil {
-		return own
+		return own, nil
 	}
 	all := e.askShards(dist.StatusRequest{View: view.ID, Faults: most})
-	if all != nil && view.Spread != nil {
+	if e.shardsErr != nil {
+		return nil, e.shardsErr
+	}
+	if view.Spread != nil {
 		// Each shard stores some of the view's rows (Spread), so the shards' answer already includes this node's own faults.
 		own = nil
 	}
 	for _, rel := range relations {
 		own = append(own, all[rel.ID].Listed...)
 	}
-	return own[:min(len(own), most)]
+	return own[:min(len(own), most)], nil
 }
 
 // awaitStages waits, after a commit in a sharded cluster, until its new materialized views have received the partial results of all shards.

@@ -133,6 +133,23 @@ func TestWritesAfterRestore(t *testing.T) {
 	expectEnd(t, w.Add(t, "2/2"), "does not have its earlier rows")
 }
 
+// A view that skips faults is read as stored, and the backup's writer leaves it behind its stream.
+func TestAViewOfRestoredShardsIsWholeOrRefused(t *testing.T) {
+	t.Parallel()
+	w := startTwins(t, "1/2", "2/2")
+	nodetest.Exec(t, w.conn, "CREATE TABLE busy (n int) WITH (append_only, partitions = 2, shard_key = '_partition')",
+		"CREATE MATERIALIZED VIEW counted WITH (on_fault = 'skip') AS SELECT count(*) FROM busy")
+	dirs := backUpAndRestore(t, w, t.TempDir())
+	w.stop(t)
+	c := nodetest.StartRestored(t, dirs...)[0].Connect(t)
+	nodetest.Eventually(t, c, "SELECT count(*) >= 0 FROM busy", "t")
+	got, err := nodetest.TextErr(t.Context(), c, "TABLE counted")
+	if want := nodetest.Text(t, c, "SELECT count(*) FROM busy"); got != want && fixture.StateOfError(err) != "55000" {
+		t.Errorf("the view has %q (%v) for %s events", got, err, want)
+	}
+	nodetest.Exec(t, c, "SET miracledb.read = stale", "TABLE counted")
+}
+
 // loadDump copies a database into another with pg_dump and psql.
 func loadDump(t *testing.T, from, to string) {
 	t.Helper()

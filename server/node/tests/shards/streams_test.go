@@ -97,7 +97,6 @@ func viewWarnings(t *testing.T, w *twins) {
 func statusWithoutAShard(t *testing.T, w *twins) {
 	w.Nodes[2-w.Writer(t).Shard().Index].Stop(t)
 	nodetest.Eventually(t, w.conn, "SELECT DISTINCT state FROM miracledb_views WHERE name IN ('urls', 'busiest', 'per_user')", "unavailable")
-	if got := warningsOf(t, w.Sharded, "TABLE miracledb_view_faults"); strings.Count(got, "this node alone") != 1 {
-		t.Errorf("the warnings are %q", got)
-	}
+	nodetest.Expect(t, w.conn, "SELECT count(faults), count(late_rows) FROM miracledb_views WHERE state = 'unavailable'", "0|0")
+	nodetest.Refused(t, w.conn, "TABLE miracledb_view_faults", "57P03")
 }
