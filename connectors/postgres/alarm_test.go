@@ -96,7 +96,7 @@ func TestChangesThatAreFollowed(t *testing.T) {
 			CREATE TABLE prices (id int PRIMARY KEY, net int, gross int GENERATED ALWAYS AS (net * 2) STORED); INSERT INTO prices VALUES (1, 100);
 			CREATE TABLE keys (a int PRIMARY KEY, b int NOT NULL); INSERT INTO keys VALUES (1, 1);
 			CREATE PUBLICATION p FOR ALL TABLES WITH (publish_via_partition_root)`)
-		p.local(p.create(), "CREATE PUBLICATION out FOR TABLE keys WITH (topic = 'out')")
+		p.local(p.create()+inexact, "CREATE PUBLICATION out FOR TABLE keys WITH (topic = 'out')")
 		p.ready()
 		p.source("DELETE FROM bills WHERE id = 4; UPDATE bills SET state = 'paid' WHERE id = 5", "UPDATE notes SET id = 7 WHERE id = 1",
 			"CREATE TABLE bills_2 PARTITION OF bills (PRIMARY KEY (id)) FOR VALUES IN (2); INSERT INTO bills VALUES (9, 2)",
@@ -215,9 +215,9 @@ func TestGrantsKeywordsAndSlotOptions(t *testing.T) {
 		p.dsn = strings.Replace(p.dsn, "postgres@", "reader@", 1) + "&keepalives=1&keepalives_idle=30&hostaddr=127.0.0.1&gssencmode="
 		p.refused(strings.Replace(p.create(), "gssencmode=", "gssencmode=require", 1), "0A000", "gssencmode")
 		p.dsn += "disable"
-		if create := p.create() + "WITH (failover, origin = none)"; p.text(p.there, "SELECT current_setting('server_version_num')::int < 170000") == "t" {
+		if create := p.create() + "WITH (failover, origin = none, allow_inexact)"; p.text(p.there, "SELECT current_setting('server_version_num')::int < 170000") == "t" {
 			p.refused(create, "0A000", "failover needs 17")
-			p.local(p.create())
+			p.local(p.create() + inexact)
 		} else {
 			p.local(create)
 			p.await(p.there, "SELECT failover FROM pg_replication_slots", "t")

@@ -64,6 +64,9 @@ func (w *worker) commit(ctx context.Context) error {
 		if err := w.settle(ctx); err != nil {
 			return err
 		}
+		if err := w.releaseCopied(ctx); err != nil {
+			return err
+		}
 	}
 	for _, t := range w.changed {
 		w.status.setTable(t, w.passOf(t) != nil)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 func TestFiltersColumnListsAndPartitions(t *testing.T) {
@@ -68,7 +69,7 @@ func TestCopyContinuesWhereItWas(t *testing.T) {
 		CREATE PUBLICATION p FOR TABLE t`)
 	p.local(p.create() + "WITH (enabled = false)")
 	p.text(p.connect(p.server.DSN()), "BEGIN; INSERT INTO t VALUES ('it''s', 9000)")
-	p.local("ALTER SUBSCRIPTION s ENABLE")
+	p.local("ALTER SUBSCRIPTION s ENABLE", "SET miracledb.read = stale")
 	p.await(p.here, "SELECT count(*) FROM t", "8192")
 	p.await(p.here, "SELECT table_state, rows_copied, rows_left FROM miracledb_subscriptions", "copying|8192|1808")
 	p.local("ALTER SUBSCRIPTION s DISABLE", "DELETE FROM t WHERE id = 1") // a copy from the beginning would bring the row back
@@ -93,4 +94,39 @@ func TestLargeTablesAreLoaded(t *testing.T) {
 	p.equal("t", "(SELECT * FROM keyless WHERE n <> 30000) k")
 	p.await(p.here, "SELECT count(*) FROM keyless__rejected", "1")
 	p.await(p.here, "TABLE total", p.text(p.there, "SELECT count(*), sum(n) FROM t"))
+}
+
+func TestQueriesSeeNoPartOfAFirstCopy(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t SELECT generate_series(1, 10000); CREATE PUBLICATION p FOR TABLE t")
+	p.local(p.create()+"WITH (enabled = false)", "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+	blocker, early := p.connect(p.server.DSN()), p.connect(p.server.DSN())
+	p.text(blocker, "BEGIN; INSERT INTO t VALUES (9000)")
+	p.local("ALTER SUBSCRIPTION s ENABLE")
+	p.await(p.here, "SELECT rows_copied FROM miracledb_subscriptions", "8192")
+	p.text(early, "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+	p.refused("TABLE total", "55000", "has not copied all rows")
+	p.local("ALTER SUBSCRIPTION s DISABLE")
+	for _, statement := range []string{"SELECT count(*) FROM t", "SELECT * FROM t WHERE id = 9999", "TABLE total", "DELETE FROM t WHERE id > 5"} {
+		p.refused(statement, "55000", "miracledb.read = stale")
+	}
+	p.text(blocker, "ROLLBACK")
+	p.local("ALTER SUBSCRIPTION s ENABLE")
+	p.await(p.here, "SELECT count(*), (TABLE total) FROM t", "10000|10000")
+	nodetest.Refused(t, early, "SELECT count(*) FROM t", "55000")
+
+	p.source("CREATE TABLE small AS SELECT 1; ALTER PUBLICATION p ADD TABLE small")
+	p.local("ALTER SUBSCRIPTION s REFRESH PUBLICATION")
+	if got, err := nodetest.TextErr(t.Context(), p.here, "SELECT count(*) FROM small"); err == nil && got != "1" {
+		t.Errorf("a query during the copy counts %s rows", got)
+	}
+}
+
+func TestACopyOverwritesNoRow(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'theirs'); CREATE PUBLICATION p FOR TABLE t")
+	p.local("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'ours'), (2, 'ours')")
+	p.refused(p.create(), "55000", "resync_table")
+	p.local(p.create()+"WITH (copy_data = false)", "SELECT resync_table('t')")
+	p.sound("t")
 }

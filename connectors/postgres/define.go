@@ -74,17 +74,6 @@ func (d *definer) hasRows(ctx context.Context, rel *catalog.Relation) (bool, err
 	return true, nil
 }
 
-// columnType is typeOf with a warning for a type that is lacking.
-func (d *definer) columnType(ctx context.Context, def *definition, c column) (localType, error) {
-	t, err := d.typeOf(ctx, c.Type, c.Mod)
-	if err == nil && t.lacking {
-		d.warn(fmt.Sprintf("column %q of table %q has type %s, which is not supported: its values are kept as text", c.Name, def.Name, t.source),
-			fmt.Sprintf("To leave the column out, list the others on the source: ALTER PUBLICATION %s SET TABLE %s (...);",
-				sql.Quote(d.src.sub.Publications[0]), qualified(def.Schema, def.Name)))
-	}
-	return t, err
-}
-
 var serials = map[string]string{"smallint": "smallserial", "integer": "serial", "bigint": "bigserial"}
 
 // createTable tries the whole definition first. When an expression of it fails, it creates the bare table and adds the expressions one by one.
@@ -106,7 +95,7 @@ func (d *definer) createTable(ctx context.Context, name string, def *definition)
 		if err != nil {
 			return err
 		}
-		text, expression := a.quoted()+" "+t.name, t.translate(a.Expression)
+		text, expression := a.quoted()+" "+t.name+t.collate, t.translate(a.Expression)
 		if !a.Published { // the source does not send a generated column, so it is computed here
 			text += " GENERATED ALWAYS AS (" + expression + ") STORED"
 			whole, later = append(whole, text), append(later, "ADD COLUMN "+text)

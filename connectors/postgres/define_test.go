@@ -27,7 +27,7 @@ func TestDebeziumTypes(t *testing.T) {
 		}
 		p.source(inserts...)
 		p.source("ALTER ROLE postgres SET datestyle = 'German'; ALTER ROLE postgres SET extra_float_digits = -5; ALTER ROLE postgres SET intervalstyle = sql_standard")
-		p.subscribe()
+		p.subscribe(inexact)
 		p.noticed("has type macaddr, which is not supported: its values are kept as text To leave the column out")
 		if reasons := p.text(p.here, "SELECT reason FROM t__rejected"); reasons != "" {
 			p.Fatal(reasons)

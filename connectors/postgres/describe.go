@@ -17,6 +17,8 @@ type column struct {
 	Type    uint32 `json:"type"`
 	Mod     int32  `json:"mod"`
 	NotNull bool   `json:"not_null,omitempty"`
+	// Collation is its attcollation, which the stream does not have either. An earlier release has stored 0.
+	Collation uint32 `json:"collation,omitempty"`
 	// identity is set by the stream for the columns of the replica identity.
 	identity bool
 }
@@ -135,7 +137,7 @@ SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.reln
 	'key', (SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index
 		WHERE indrelid = c.oid AND indimmediate AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1),
 	'attributes', (SELECT json_agg(json_build_object('number', attnum, 'name', attname, 'type', atttypid::int8, 'mod', atttypmod,
-			'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid), 'formula', pg_attrdef.oid::int8,
+			'collation', attcollation::int8, 'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid), 'formula', pg_attrdef.oid::int8,
 			'serial', attidentity <> '' OR pg_get_expr(adbin, adrelid) LIKE 'nextval(%',
 			'inputs', array(SELECT refobjsubid FROM pg_depend WHERE classid = 'pg_attrdef'::regclass AND objid = pg_attrdef.oid AND refobjid = c.oid AND refobjsubid > 0),
 			'collated', attgenerated <> '' AND ` + collatedSQL + `,
@@ -210,6 +212,8 @@ type sourceType struct {
 	Rules []string
 	// Attributes are the names in a composite type.
 	Attributes []string
+	// Compared says that the source has = or < for the type.
+	Compared bool
 }
 
 func (s *source) describeType(ctx context.Context, oid uint32, mod int32) (t sourceType, err error) {
@@ -217,6 +221,8 @@ func (s *source) describeType(ctx context.Context, oid uint32, mod int32) (t sou
 		'enum', typtype = 'e', 'labels', array(SELECT json_build_object('oid', oid::int8, 'name', enumlabel) FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder),
 		'element', (SELECT e.oid::int8 FROM pg_type e WHERE e.oid = t.typelem AND e.typarray = t.oid), 'base', typbasetype::int8, 'basemod', typtypmod,
 		'attributes', array(SELECT attname FROM pg_attribute WHERE attrelid = t.typrelid AND attnum > 0 AND NOT attisdropped ORDER BY attnum),
+		'compared', typtype <> 'b' OR EXISTS (SELECT FROM pg_operator WHERE oprname IN ('=', '<') AND (oprleft = t.oid
+			OR oprleft IN (SELECT casttarget FROM pg_cast WHERE castsource = t.oid AND castcontext = 'i'))),
 		'rules', array(SELECT 'SET NOT NULL' WHERE typnotnull
 			UNION ALL SELECT 'SET DEFAULT ' || pg_get_expr(typdefaultbin, 0) WHERE typdefaultbin IS NOT NULL
 			UNION ALL SELECT format('ADD CONSTRAINT %I %s', conname, pg_get_constraintdef(oid)) FROM pg_constraint

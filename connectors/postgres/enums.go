@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -176,10 +179,11 @@ func (d *definer) addLabels(ctx context.Context, oid row.OID, labels []label) er
 		before = " BEFORE " + sql.Literal(l.Name)
 	}
 	enum, _ := d.Catalog().TypeByID(oid)
-	if !slices.IsSortedFunc(labels, func(a, b label) int { return labelNamed(enum, a.Name) - labelNamed(enum, b.Name) }) {
-		d.warn(fmt.Sprintf("type %q has its labels in another order than on the source, so its values sort differently", enum.Name), "")
+	if d.src.sub.AllowInexact || slices.IsSortedFunc(labels, func(a, b label) int { return labelNamed(enum, a.Name) - labelNamed(enum, b.Name) }) {
+		return nil
 	}
-	return nil
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "type %q has its labels in another order than on the source", enum.Name).
+		WithHint("Here: drop the type or create it in the source's order, or give the subscription the option allow_inexact.")
 }
 
 // eachEnum calls fn for the columns of a table that have an enum on the source. known is the index of the column's link in t.Enums, or -1.

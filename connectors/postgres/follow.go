@@ -62,7 +62,7 @@ func number(announced, known []column, attributes []attribute) []column {
 	for j, a := range attributes {
 		if i := len(out); i < len(announced) && take(i, j) == best[i][j] {
 			c := announced[i]
-			out = append(out, column{Number: a.Number, Name: c.Name, Type: c.Type, Mod: c.Mod, NotNull: a.NotNull})
+			out = append(out, column{Number: a.Number, Name: c.Name, Type: c.Type, Mod: c.Mod, NotNull: a.NotNull, Collation: a.Collation})
 		}
 	}
 	return out
@@ -231,7 +231,7 @@ func (a *alteration) dropAndRename(ctx context.Context, columns []column) error 
 	return nil
 }
 
-// change follows a column's type and the end of its NOT NULL.
+// change follows a column's type and collation, and the end of its NOT NULL.
 func (a *alteration) change(ctx context.Context, old, c column) error {
 	clause := "ALTER COLUMN " + c.quoted()
 	if old.NotNull && !c.NotNull && !slices.Contains(a.t.Key, c.Number) {
@@ -239,7 +239,7 @@ func (a *alteration) change(ctx context.Context, old, c column) error {
 			return err
 		}
 	}
-	if old.Type == c.Type && old.Mod == c.Mod {
+	if old.Type == c.Type && old.Mod == c.Mod && (old.Collation == 0 || old.Collation == c.Collation) {
 		return nil
 	}
 	t, err := a.columnType(ctx, a.def, c)
@@ -250,10 +250,10 @@ func (a *alteration) change(ctx context.Context, old, c column) error {
 		return err
 	}
 	a.recopy = a.recopy || a.rewritten() // the source's USING is not known
-	if a.alter(ctx, clause+" TYPE "+t.name) == nil {
+	if a.alter(ctx, clause+" TYPE "+t.name+t.collate) == nil {
 		return nil
 	}
-	retype := clause + " DROP DEFAULT, " + clause + " TYPE " + t.name + " USING "
+	retype := clause + " DROP DEFAULT, " + clause + " TYPE " + t.name + t.collate + " USING "
 	if err = a.alter(ctx, retype+c.quoted()+"::text::"+t.name); unfit(err) {
 		a.recopy, err = true, a.alter(ctx, clause+" DROP NOT NULL, "+retype+"NULL")
 	}
@@ -297,12 +297,12 @@ func (a *alteration) add(ctx context.Context, c column) error {
 	at := a.def.Attributes[c.Number-1]
 	reused := slices.ContainsFunc(a.t.Columns, func(old column) bool { return old.Name == c.Name }) // number may have mistaken the old column for the new
 	a.recopy = a.recopy || reused || c.Number <= a.t.Attributes || at.Missing == nil && a.rewritten()
-	text := "ADD COLUMN " + c.quoted() + " " + t.name + " DEFAULT " + missingValue(at.Missing)
+	text := "ADD COLUMN " + c.quoted() + " " + t.name + t.collate + " DEFAULT " + missingValue(at.Missing)
 	if at.Missing != nil && c.NotNull {
 		text += " NOT NULL"
 	}
 	if err = a.alter(ctx, text); unfit(err) {
-		a.recopy, err = true, a.alter(ctx, "ADD COLUMN "+c.quoted()+" "+t.base)
+		a.recopy, err = true, a.alter(ctx, "ADD COLUMN "+c.quoted()+" "+t.base+t.collate)
 	}
 	clause := "ALTER COLUMN " + c.quoted()
 	if err == nil && (at.Expression == "" || a.alter(ctx, clause+" SET DEFAULT "+t.translate(at.Expression)) != nil) {

@@ -147,11 +147,11 @@ func (a *alteration) addFormula(ctx context.Context, at attribute) (added bool, 
 	if ok, err := a.computable(ctx, a.def, at); !ok {
 		return false, err
 	}
-	t, err := a.typeOf(ctx, at.Type, at.Mod)
+	t, err := a.columnType(ctx, a.def, at.column)
 	if err != nil {
 		return false, err
 	}
-	if err = a.alter(ctx, "ADD COLUMN "+at.quoted()+" "+t.name+" GENERATED ALWAYS AS ("+t.translate(at.Expression)+") STORED"); err != nil {
+	if err = a.alter(ctx, "ADD COLUMN "+at.quoted()+" "+t.name+t.collate+" GENERATED ALWAYS AS ("+t.translate(at.Expression)+") STORED"); err != nil {
 		a.warn(fmt.Sprintf("left out: generated column %q of table %q (%v)", at.Name, a.def.Name, err), "")
 	}
 	return err == nil, nil

@@ -10,7 +10,7 @@ func TestGeneratedColumnsEqualOrAbsent(t *testing.T) {
 				up text GENERATED ALWAYS AS (upper(a)) STORED, first text GENERATED ALWAYS AS (least(a, 'B')) STORED,
 				long bool GENERATED ALWAYS AS (length(a || b) > 3 AND a <> 'x') STORED, twice int GENERATED ALWAYS AS (id * 2) STORED);
 			INSERT INTO t VALUES (1, 100, 20, '[1,5)', 'istanbul', 'b'); CREATE PUBLICATION p FOR TABLE t`)
-		p.local(p.create())
+		p.local(p.create() + inexact)
 		p.noticed(`generated column "settled" of table "t" (it uses the type money)`)
 		p.ready()
 		p.source(`ALTER TABLE t ADD early bool GENERATED ALWAYS AS (b < 'c' COLLATE "de-x-icu") STORED, ADD next int GENERATED ALWAYS AS (id + 1) STORED`,

@@ -99,10 +99,10 @@ func (p *pair) create() string {
 }
 
 // subscribe publishes all tables and waits for their copy.
-func (p *pair) subscribe() {
+func (p *pair) subscribe(clauses ...string) {
 	p.Helper()
 	p.source("CREATE PUBLICATION p FOR ALL TABLES")
-	p.local(p.create())
+	p.local(p.create() + strings.Join(clauses, " "))
 	p.ready()
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/session"
@@ -155,4 +157,36 @@ func (p *progress) storeTable(ctx context.Context, t *table) error {
 func (p *progress) storePosition(ctx context.Context) error {
 	at := &p.position
 	return p.store(ctx, positionKey, fmt.Sprintf(positionFormat, at.system, at.timeline, uint64(at.end), uint64(at.last), at.lastTime))
+}
+
+// storeCopying lists in the subscription's definition those of some tables whose copy is not complete. Queries wait for them.
+func (p *progress) storeCopying(ctx context.Context, tables []delta.RelationID) error {
+	snap := p.replica.Catalog()
+	sub, ok := snap.Subscription(p.sub.Name)
+	if !ok || len(tables)+len(sub.Copying) == 0 {
+		return nil
+	}
+	next := *sub
+	next.Copying = nil
+	for _, t := range p.tables {
+		if rel, ok := snap.ByTopic(t.topic); ok && !t.Ready && slices.Contains(tables, rel.OID()) {
+			next.Copying = append(next.Copying, rel.OID())
+		}
+	}
+	if slices.Sort(next.Copying); slices.Equal(next.Copying, sub.Copying) {
+		return nil
+	}
+	return p.replica.PutSubscription(ctx, &next)
+}
+
+// releaseCopied lets queries read the tables whose first copy has been committed. No transaction may be open.
+func (p *progress) releaseCopied(ctx context.Context) error {
+	sub, ok := p.replica.Catalog().Subscription(p.sub.Name)
+	if !ok || len(sub.Copying) == 0 {
+		return nil
+	}
+	if err := p.storeCopying(ctx, sub.Copying); err != nil {
+		return err
+	}
+	return p.replica.Commit(ctx)
 }

@@ -115,6 +115,7 @@ func (x *statement) configure() error {
 	sub.Enabled, sub.Streaming = x.Flag("enabled", sub.Enabled), x.Flag("streaming", sub.Streaming)
 	sub.DisableOnError = x.Flag("disable_on_error", sub.DisableOnError)
 	sub.Failover, sub.LocalOrigin = x.Flag("failover", sub.Failover), x.Flag("origin", sub.LocalOrigin)
+	sub.AllowInexact = x.Flag("allow_inexact", sub.AllowInexact)
 	if x.Slot != nil {
 		sub.Slot = *x.Slot
 	}
@@ -199,12 +200,18 @@ func (x *statement) alter(ctx context.Context) error {
 
 // store commits the subscription together with what change, which may be nil, does to its progress.
 func (x *statement) store(ctx context.Context, change func(*progress) error) error {
-	if err := x.replica.PutSubscription(ctx, &x.sub); err != nil {
+	// The stored definition is a copy, because change may add to x.sub.Copying.
+	stored := x.sub
+	if err := x.replica.PutSubscription(ctx, &stored); err != nil {
 		return err
 	}
+	x.sub = stored
 	p, err := loadProgress(ctx, x.replica, &x.sub)
 	if err == nil && change != nil {
 		err = change(p)
+	}
+	if err == nil {
+		err = p.storeCopying(ctx, x.sub.Copying)
 	}
 	if err == nil && p.position.end != 0 {
 		if len(x.Publications) > 0 { // other publications may not deliver the last transaction again
@@ -315,6 +322,10 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 		return d.src.unreadable(def)
 	}
 	if def.Inherited {
+		if _, declared := d.Catalog().Lookup(d.src.localSchema(d.Catalog(), def.Schema), def.Name); !declared && !x.sub.AllowInexact {
+			return errs.SQL(codes.FeatureNotSupported, "table %q would lack the rows of the tables that inherit from it", def.Name).
+				WithHint("Here: give the subscription the option allow_inexact, and combine the tables in a view with UNION ALL.")
+		}
 		x.warn(fmt.Sprintf("table %q gets its own rows only, without those of the tables that inherit from it", def.Name), "Combine the tables in a view with UNION ALL.")
 	}
 	rel, err := d.table(ctx, def)
@@ -331,11 +342,12 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 	case err != nil:
 		return err
 	case x.What == plan.ResyncTable:
-	case stale && keyless(rel):
-		return errs.SQL(codes.ObjectNotInPrerequisiteState, "table %q has rows and no primary key to match them with the source's", rel.Name).
-			WithHint("Here: TRUNCATE %s; or subscribe WITH (copy_data = false) and then %s", qualified(rel.Schema, rel.Name), resyncCall(rel))
 	case stale:
-		x.warn(fmt.Sprintf("table %q has rows: the copy overwrites those with the source's keys and keeps the others", rel.Name), "")
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "table %q has rows, which a copy would mix with the source's", rel.Name).
+			WithHint("Here: TRUNCATE %s; or repeat the statement WITH (copy_data = false), and then make the table equal to its source: %s",
+				qualified(rel.Schema, rel.Name), resyncCall(rel))
+	case copies:
+		x.sub.Copying = append(slices.Clip(x.sub.Copying), rel.OID())
 	}
 	t := &table{oid: def.OID, topic: rel.Topic, tableState: tableState{Topic: rel.Topic.String(), Columns: def.columns(), Attributes: int16(len(def.Attributes)),
 		File: def.File, Storage: def.storage, Fingerprint: def.Fingerprint, Since: since, Partial: !copies, Ready: !copies, Stale: stale, Estimate: def.Estimate,

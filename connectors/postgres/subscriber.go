@@ -221,6 +221,9 @@ func (s *Subscriber) work(ctx context.Context, sub *catalog.Subscription, st *st
 			WithHint("Here: ALTER SUBSCRIPTION %s OWNER TO a superuser.", sql.Quote(sub.Name))
 	}
 	p, err := loadProgress(ctx, r, sub)
+	if err == nil {
+		err = p.releaseCopied(ctx)
+	}
 	if err != nil {
 		return err
 	}
@@ -237,6 +240,9 @@ func (s *Subscriber) work(ctx context.Context, sub *catalog.Subscription, st *st
 func (s *Subscriber) disable(ctx context.Context, sub catalog.Subscription) error {
 	r := s.replica(&sub)
 	defer r.Close()
+	if now, ok := r.Catalog().Subscription(sub.Name); ok {
+		sub.Copying = now.Copying
+	}
 	sub.Enabled = false
 	if err := r.PutSubscription(ctx, &sub); err != nil {
 		return err

@@ -17,8 +17,10 @@ type localType struct {
 	oid        row.OID
 	// source is the type in the source's SQL.
 	source string
-	// lacking says that values are kept in their text form.
-	lacking bool
+	// collate is the COLLATE clause of a column, or "". Only columnType sets it.
+	collate string
+	// lacking says that values are kept in their text form, and inexact that they then compare otherwise than on the source.
+	lacking, inexact bool
 	// readable is a type whose existing columns can take the text form of a lacking type, or 0. For a composite type or its array,
 	// they must have these attributes.
 	readable   row.OID
@@ -36,7 +38,7 @@ func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType,
 		return t, nil
 	}
 	st, err := d.src.describeType(ctx, oid, mod)
-	t := localType{name: "text", base: "text", oid: row.Text, lacking: true}
+	t := localType{name: "text", base: "text", oid: row.Text, lacking: true, inexact: st.Compared && !slices.Contains(exactAsText, st.Name)}
 	switch {
 	case err != nil:
 	case row.T(row.OID(oid)).Has(row.Portable):
@@ -49,6 +51,7 @@ func (d *definer) typeOf(ctx context.Context, oid uint32, mod int32) (localType,
 		} else if e.readable != 0 {
 			t.readable, t.attributes = row.ArrayOf(e.readable), e.attributes
 		}
+		t.inexact = t.lacking && (e.inexact || !e.lacking)
 	case len(st.Attributes) > 0:
 		t.readable, t.attributes = row.Record, st.Attributes
 	case slices.Contains([]row.OID{row.Bit, row.VarBit, row.XID8}, row.OID(oid)):

@@ -84,6 +84,9 @@ func (s *Frame) Open(ctx context.Context, r *Route, args []row.Value) (*Rows, er
 	if s.fixedVersion != nil {
 		return s.OpenByRow(ctx, r, args)
 	}
+	if err := s.awaitCopies(ctx, r.relations); err != nil {
+		return nil, err
+	}
 	// The query locks rows. It needs a transaction, so that its table locks last as long as its row locks.
 	if r.tableLock != txn.AccessShare {
 		s.session.Begin()
@@ -265,6 +268,9 @@ func (s *Frame) acquireVersion(ctx context.Context, r *Route) (Version, error) {
 	}
 	if err := s.checkMayReadAt(h.Value); err != nil {
 		return nil, errors.Join(err, h.Release())
+	}
+	if table, sub := s.findUncopied(h.Value.Catalog, r.relations); table != nil {
+		return nil, errors.Join(uncopied(table, sub), h.Release())
 	}
 	if err := checkViews(h.Value, r.relations, s.session.Modes().Stale); err != nil {
 		return nil, errors.Join(version.Disclose(err, s.session.ReadsAll), h.Release())

@@ -64,6 +64,7 @@ type Modes struct {
 	AsOf          string // miracledb.as_of; "" for the present
 	Route         string // miracledb.route
 	Latest, Stale bool   // miracledb.read; neither is set for the value session
+	Replicates    bool   // the session is a subscription's own
 	Settings      expr.Settings
 	TempFileLimit limit.Bytes // 0 means no limit
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -27,6 +28,9 @@ func (s *Changer) PutSubscription(ctx context.Context, sub *catalog.Subscription
 		if err := d.addProgress(sub); err != nil {
 			return err
 		}
+	}
+	if log.LevelOf(s.db.o.Log) < log.LevelExact { // A leader of the previous release would complete a copy and leave it in the list.
+		sub.Copying = nil
 	}
 	return d.add(&catalog.Record{ID: sub.ID, Subscription: sub})
 }

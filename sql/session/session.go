@@ -182,6 +182,7 @@ func (s *Session) parsedSettings() *cachedSettings {
 		s.cachedSettings.Route = s.settings.Value("miracledb.route")
 		s.cachedSettings.Latest = s.settings.Value("miracledb.read") == "latest"
 		s.cachedSettings.Stale = s.settings.Value("miracledb.read") == "stale"
+		s.cachedSettings.Replicates = s.replicates
 		s.cachedSettings.readOnly = s.settings.Value("default_transaction_read_only") == "on"
 		s.cachedSettings.slowThreshold = s.settings.Milliseconds("log_min_duration_statement")
 		s.cachedSettings.statementTimeout = s.settings.Milliseconds("statement_timeout")

@@ -27,6 +27,10 @@ type Subscription struct {
 	// Failover says that the source's standbys keep a copy of the slot. LocalOrigin is origin = none.
 	Failover    bool `json:"failover,omitempty"`
 	LocalOrigin bool `json:"local_origin,omitempty"`
+	// AllowInexact accepts tables whose queries can give other results than on the source.
+	AllowInexact bool `json:"allow_inexact,omitempty"`
+	// Copying has the OIDs of the tables whose first copy is not complete.
+	Copying []delta.RelationID `json:"copying,omitempty"`
 	// WALAlarm is the number of bytes of WAL that the slot may retain before an alarm is raised.
 	WALAlarm int64 `json:"wal_alarm"`
 	// Progress is the table that holds the source's position and the state of each table. Its owner owns the subscription.
@@ -36,6 +40,24 @@ type Subscription struct {
 // Subscriptions lists the subscriptions of all databases by id.
 func (s *Snapshot) Subscriptions() []*Subscription {
 	return slices.SortedFunc(maps.Values(s.subscriptions), func(a, b *Subscription) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// FindUncopied returns a table whose first copy is not complete, among some relations and those that they are computed from. It returns nil
+// if there is none.
+func (s *Snapshot) FindUncopied(relations []*Relation) (*Relation, *Subscription) {
+	for _, sub := range s.subscriptions {
+		if len(sub.Copying) == 0 {
+			continue
+		}
+		for _, rel := range relations {
+			for _, source := range s.WithSources(rel) {
+				if slices.Contains(sub.Copying, source.OID()) {
+					return source, sub
+				}
+			}
+		}
+	}
+	return nil, nil
 }
 
 // Subscription finds a subscription of the snapshot's database by name.

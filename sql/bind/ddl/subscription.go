@@ -16,7 +16,8 @@ import (
 )
 
 // alterableOptions are the options of a subscription that both CREATE and ALTER ... SET take.
-var alterableOptions = []string{"slot_name", "enabled", "streaming", "disable_on_error", "wal_alarm_mb", "binary", "synchronous_commit", "two_phase", "failover", "origin"}
+var alterableOptions = []string{"slot_name", "enabled", "streaming", "disable_on_error", "wal_alarm_mb", "binary", "synchronous_commit", "two_phase", "failover", "origin",
+	"allow_inexact"}
 
 // subscriptionStatement checks a statement about subscriptions; nil for another one.
 func (a *checker) subscriptionStatement(n *pg.Node) (plan.Statement, error) {
