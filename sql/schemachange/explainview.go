@@ -44,7 +44,7 @@ func (s *Changer) WarnOfUnboundedState(ctx context.Context, c *plan.CreateRelati
 	mayReorder := p.AppendOnly && p.Interleaved && !v.Final
 	isKeyedStream := func(r *catalog.Relation) bool { return r.Events != nil }
 	if mayReorder && slices.ContainsFunc(s.snapshot().WithSources(v), isKeyedStream) {
-		s.warn(codes.Warning, "materialized view %q may emit the events of a key in another order than that of their revisions", v.Name)
+		s.warn(codes.Warning, "the query of materialized view %q gives its rows no order: select _revision, and order the events of a key by it", v.Name)
 	}
 	if p.Class == ivm.Recompute || strings.Contains(p.Reason, ivm.OneGroup) {
 		s.warn(codes.Warning, "each change under materialized view %q costs all its rows, because of %s", c.Relation.Name, p.Reason)
