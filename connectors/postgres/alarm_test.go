@@ -166,7 +166,7 @@ func TestVerifyAndResync(t *testing.T) {
 
 	p.source("ALTER TABLE by_key RENAME TO x; ALTER TABLE by_index RENAME TO by_key; ALTER TABLE x RENAME TO by_index")
 	p.shows("alarm", `%"by_key" follows another table%`)
-	p.local("SELECT resync_table('by_key')", "ALTER SUBSCRIPTION s REFRESH PUBLICATION")
+	p.local("SELECT resync_table('by_key')", "ALTER SUBSCRIPTION s REFRESH PUBLICATION WITH (copy_data = false)", "SELECT resync_table('by_index')")
 	p.sound(identities...)
 	p.local("DROP TABLE whole", "CREATE TABLE whole (LIKE by_key INCLUDING ALL)")
 	p.shows("alarm", "%dropped here%")

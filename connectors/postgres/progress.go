@@ -173,7 +173,8 @@ func (p *progress) storeCopying(ctx context.Context, tables []delta.RelationID) 
 			next.Copying = append(next.Copying, rel.OID())
 		}
 	}
-	if slices.Sort(next.Copying); slices.Equal(next.Copying, sub.Copying) {
+	slices.Sort(next.Copying)
+	if slices.Equal(next.Copying, sub.Copying) {
 		return nil
 	}
 	return p.replica.PutSubscription(ctx, &next)

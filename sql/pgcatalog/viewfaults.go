@@ -30,7 +30,8 @@ func miracledbViewFaults(c *scan) {
 			continue
 		}
 		faults, err := s.ViewFaults(rel, listedFaults)
-		if c.err = err; err != nil {
+		if err != nil {
+			c.err = err
 			return
 		}
 		for _, fault := range faults {
