@@ -7,7 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -90,7 +93,7 @@ func (e *environment) withShardFaults(view *catalog.Relation, own []version.Faul
 	}
 	all := e.askShards(dist.StatusRequest{View: view.ID, Faults: most})
 	if e.shardsErr != nil {
-		return nil, e.shardsErr
+		return nil, errs.SQL(codes.CannotConnectNow, "the faults of materialized view %q are not known: %v", view.Name, e.shardsErr)
 	}
 	if view.Spread != nil {
 		// Each shard stores some of the view's rows (Spread), so the shards' answer already includes this node's own faults.
