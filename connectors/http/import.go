@@ -44,12 +44,13 @@ type importInput struct {
 	Types        []string `query:"type,explode" doc:"COLUMN=TYPE for a new table, in place of the inferred type"`
 	Key          []string `query:"key,explode" doc:"a column of a new table's primary key"`
 
-	body io.Reader
+	body   io.Reader
+	hasKey bool
 }
 
 // Resolve takes the body as it comes: it may be larger than the memory.
 func (i *importInput) Resolve(ctx huma.Context) []error {
-	i.body = ctx.BodyReader()
+	i.body, i.hasKey = ctx.BodyReader(), ctx.Header(keyHeader) != ""
 	return nil
 }
 
@@ -129,6 +130,10 @@ func registerImport(api huma.API, o *Options) {
 			"application/json": {Schema: schemas.Schema(reflect.TypeFor[importResult](), true, "ImportResult")},
 			ndjson:             {Schema: schemas.Schema(reflect.TypeFor[importLine](), true, "ImportLine")}}}}},
 		func(ctx context.Context, in *importInput) (*huma.StreamResponse, error) {
+			if in.hasKey {
+				return nil, failure(errs.New(errs.Invalid, "an import takes no %s, because a repeat would run again", keyHeader).
+					WithHint("Leave the header out. A primary key keeps a repeat from adding the rows twice."))
+			}
 			if strings.Contains(in.Accept, ndjson) {
 				return &huma.StreamResponse{Body: func(h huma.Context) { streamImport(h, o, in) }}, nil
 			}

@@ -75,11 +75,12 @@ type Options struct {
 
 // Procedures runs the procedures for one session.
 type Procedures struct {
-	o       Options
-	s       Session
-	reader  *route.Reader
-	changer *schemachange.Changer
-	undoing undoChecks
+	o        Options
+	s        Session
+	reader   *route.Reader
+	changer  *schemachange.Changer
+	undoing  undoChecks
+	restated restatedTexts
 }
 
 // New returns the Procedures of a session, given its Reader and its Changer.

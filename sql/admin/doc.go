@@ -2,6 +2,7 @@
 //
 //	undo.go, undoerased.go               undo_table, undo_tables, undo_transaction and table_transactions
 //	erase.go, erasures.go                erase_key, erasure_status and erasures
+//	erasetexts.go                        erased keys in the SQL of a stream's changes
 //	reprocess.go                         remove_events and reprocess
 //	check.go                             check_relation and repair_relation
 //	retry.go, retryshards.go, repair.go  retry_rejected

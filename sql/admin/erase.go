@@ -54,7 +54,7 @@ func (p *Procedures) eraseKey(args []row.Value) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
-	if err := p.refuseTriggers(w.Relation); err != nil {
+	if err := p.refuseTriggers("erase_key", w.Relation); err != nil {
 		return row.Null, err
 	}
 	key, err := p.parseKey(w.Relation, args[1])
@@ -62,6 +62,9 @@ func (p *Procedures) eraseKey(args []row.Value) (row.Value, error) {
 		return row.Null, err
 	}
 	e := p.newErasure(w.Relation, key)
+	if err := p.noteRestatements(ctx, w.Relation, key, e); err != nil {
+		return row.Null, err
+	}
 	prefix := rows.AppendOrderedKey(nil, w.Relation, w.Relation.ErasableKey(), key)
 	before := p.s.Begin().Count()
 	if err := p.erase(ctx, w, []*catalog.Erasure{e}, prefix, false); err != nil {
@@ -217,8 +220,8 @@ func (p *Procedures) record(ctx context.Context, rel *catalog.Relation, erasures
 	return nil
 }
 
-// findRecords notes the rejected records of each key with its erasure. It fails if a key may have a record in an open Kafka transaction,
-// which would take effect after the erasure and yet be removed from the log.
+// findRecords notes the rejected records of each key with its erasure, and those that may be any key's as unreached. It fails if a key may have
+// a record in an open Kafka transaction, which would take effect after the erasure and yet be removed from the log.
 func (p *Procedures) findRecords(ctx context.Context, w *write.Table, erasures map[log.KeyDigest]*catalog.Erasure) (err error) {
 	rel := w.Relation
 	finder := ingest.NewKeyFinder(p.o.Catalog, rel, p.o.Codec)
@@ -244,13 +247,22 @@ func (p *Procedures) findRecords(ctx context.Context, w *write.Table, erasures m
 	if err != nil || !ok {
 		return err
 	}
-	return w.EachCommitted(ctx, rejected, func(_ []byte, r row.Row) error {
-		ofValue, ofKey := finder.DigestsOfRejected(p.o.Log, r)
+	hasUnreadable := false
+	err = w.EachCommitted(ctx, rejected, func(_ []byte, r row.Row) error {
+		ofValue, ofKey, isCertain := finder.DigestsOfRejected(p.o.Log, r)
 		if e := cmp.Or(erasures[ofValue], erasures[ofKey]); e != nil {
 			e.Rejected = e.Rejected.With(int32(r[rejected.Key[0]].Int()), r[rejected.Key[1]].Int())
+		} else if !isCertain {
+			hasUnreadable = true
 		}
 		return finder.Err()
 	})
+	if hasUnreadable {
+		for _, e := range erasures {
+			e.NoteUnreached("rejected records", rejected.Schema+"."+rejected.Name)
+		}
+	}
+	return err
 }
 
 // checkRepeatable fails if a restored relation lacks the key by which an erasure has named its rows.

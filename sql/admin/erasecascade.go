@@ -52,23 +52,15 @@ func (p *Procedures) eraseCascaded(ctx context.Context, rel *catalog.Relation, e
 
 // refuseTriggers fails if a DELETE from a relation could fire a trigger, also through its foreign keys. An erasure runs none, because a
 // trigger may copy the row, and it must not pass one in silence.
-func (p *Procedures) refuseTriggers(rel *catalog.Relation) error {
-	refuse := func(on *catalog.Relation, event catalog.Event) error {
-		t := on.FiringTrigger(event, false)
-		if t == nil {
-			return nil
-		}
-		return errs.SQL(codes.FeatureNotSupported, "erase_key cannot run trigger %q on %q", t.Name, on.Name).
-			WithHint("Disable the trigger for the erasure, with ALTER TABLE ... DISABLE TRIGGER.")
-	}
+func (p *Procedures) refuseTriggers(function string, rel *catalog.Relation) error {
 	deleted := []*catalog.Relation{rel}
 	for i := 0; i < len(deleted); i++ {
-		if err := refuse(deleted[i], catalog.OnDelete); err != nil {
+		if err := refuseTrigger(function, deleted[i], catalog.OnDelete); err != nil {
 			return err
 		}
 		for child, fk := range rows.Referring(p.s.Catalog(), deleted[i]) {
 			if setsColumns(fk.OnDelete) {
-				if err := refuse(child, catalog.OnUpdate); err != nil {
+				if err := refuseTrigger(function, child, catalog.OnUpdate); err != nil {
 					return err
 				}
 			} else if fk.OnDelete == catalog.Cascade && !slices.ContainsFunc(deleted, func(r *catalog.Relation) bool { return r.ID == child.ID }) {
@@ -77,6 +69,16 @@ func (p *Procedures) refuseTriggers(rel *catalog.Relation) error {
 		}
 	}
 	return nil
+}
+
+// refuseTrigger fails if one of some events would fire a trigger of a relation, for a function that runs none.
+func refuseTrigger(function string, on *catalog.Relation, events catalog.Event) error {
+	t := on.FiringTrigger(events, false)
+	if t == nil {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "%s cannot run trigger %q on %q", function, t.Name, on.Name).
+		WithHint("The owner can disable the trigger meanwhile, with ALTER TABLE ... DISABLE TRIGGER.")
 }
 
 func setsColumns(a catalog.Action) bool { return a == catalog.SetNull || a == catalog.SetDefault }

@@ -38,6 +38,9 @@ func (p *Procedures) removeEvents(args []row.Value) (row.Value, error) {
 	if err != nil {
 		return row.Null, err
 	}
+	if err := p.refuseTriggers("remove_events", stream); err != nil {
+		return row.Null, err
+	}
 	condition, err := p.s.EventCondition(stream, args[1].Str())
 	if err != nil {
 		return row.Null, err

@@ -29,6 +29,10 @@ func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) 
 	if !ok {
 		return nil, errs.SQL(codes.UndefinedTable, "relation %q has no rejected records", st.Table.Name)
 	}
+	// An erasure must not come between the search and the copies.
+	if err := p.s.Begin().LockTable(ctx, st.Table.ID, txn.RowExclusive, p.s.LockTimeout()); err != nil {
+		return nil, err
+	}
 	// Two calls at once would both copy a record.
 	if err := p.s.Begin().LockTable(ctx, rejected.ID, txn.AccessExclusive, p.s.LockTimeout()); err != nil {
 		return nil, err
@@ -45,7 +49,7 @@ func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) 
 	if err != nil {
 		return nil, err
 	}
-	done, err := ingest.Retry(ctx, p.o.Log, codec, offsets, rejected.Truncated)
+	done, err := ingest.Retry(ctx, p.o.Log, codec, offsets, rejected.Truncated, p.o.Catalog.Erasures())
 	// The next call must see what this one has copied, also after a cancel.
 	_, after, countErr := p.rejectedOffsets(context.WithoutCancel(ctx), rejected)
 	p.reader.AdvanceReadPosition(p.o.Log.End())

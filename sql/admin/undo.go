@@ -40,6 +40,20 @@ type undone struct {
 	Deleted  int64  `json:"deleted"`
 }
 
+// events returns the kinds of the writes.
+func (u undone) events() (events catalog.Event) {
+	if u.Inserted > 0 {
+		events |= catalog.OnInsert
+	}
+	if u.Updated > 0 {
+		events |= catalog.OnUpdate
+	}
+	if u.Deleted > 0 {
+		events |= catalog.OnDelete
+	}
+	return events
+}
+
 // differences yields the changes of a table that are to be undone. It is called more than once.
 type differences func(rel *catalog.Relation, yield func(heap.Difference) error) error
 
@@ -211,6 +225,9 @@ func (p *Procedures) undo(ctx context.Context, tables []*catalog.Relation, chang
 		counts[i].Table = rel.Schema + "." + rel.Name
 		if err == nil {
 			err = changes(rel, func(d heap.Difference) error { return takeBack(ctx, writers[i], d, &counts[i], &conflicts) })
+		}
+		if err == nil && !p.s.Subject().Owns(&rel.Access) { // An owner could disable the triggers anyway.
+			err = refuseTrigger("an undo", writers[i].Relation, counts[i].events())
 		}
 		if err != nil && err != errFound {
 			return row.Null, err

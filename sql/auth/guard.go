@@ -17,7 +17,8 @@ type Guard struct {
 	Topics  interface {
 		Topic(name string) (log.Topic, bool)
 	}
-	// MayHaveLostRows reports whether the topic of a table or stream may have a row that had been changed, deleted or expired by a Position.
+	// MayHaveLostRows reports whether the topic of a table or stream may have a row that had been changed, deleted or expired by a Position,
+	// or a record that had been rejected or aborted.
 	MayHaveLostRows func(*catalog.Relation, log.Position) bool
 	// User is the role that has logged in, if it may be acting as another one.
 	User string

@@ -315,13 +315,13 @@ const wholePastHint = "The whole past of a relation is for its owner, and for ro
 
 // MayReadRecords fails with 42501 if the records of a table or stream, stored or rejected, may have values that were gone before the role could
 // select them. A table's records are its whole past. A stream's records are its rows, unless it has been narrowed or has lost events.
+// Rejected and aborted records have never been rows.
 func (g *Guard) MayReadRecords(read Read) error {
 	snap, r := g.Catalog(), read.Relation
 	if of, ok := snap.ByID(r.Of); ok && r.Kind == catalog.Rejected {
 		r = of
 	}
-	isWhole := r.Kind == catalog.Stream && r.NarrowedAt.IsZero() && r.Events == nil && !r.Expires()
-	if !r.IsTableOrStream() || isWhole {
+	if !r.IsTableOrStream() {
 		return nil
 	}
 	since := g.since(snap, read)

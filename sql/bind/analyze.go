@@ -158,6 +158,8 @@ type analyzer struct {
 	defining bool
 	// spelled has the spelling of each literal that a definition has read by the session's settings, by location; nil outside definitions.
 	spelled map[int32]string
+	// inBody says that the definition is the body of a routine, which runs in its caller's session.
+	inBody bool
 	// enums are those that a stored expression names by OID.
 	enums catalog.Enums
 	// endless counts the calls of changes() that wait for further commits.

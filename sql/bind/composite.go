@@ -29,7 +29,7 @@ func (a *analyzer) rowTypeNamed(path []string) *catalog.Relation {
 
 func (a *analyzer) rowType(r *catalog.Relation, name *pg.TypeName) (row.Type, error) {
 	t := r.RowType()
-	if a.spelled != nil {
+	if a.isSessionless() {
 		return t, errs.SQL(codes.FeatureNotSupported, "the row type of %s %q cannot be used in a stored definition", r.Kind.Word(), r.Name).WithHint("Create a composite type with CREATE TYPE.")
 	}
 	if len(name.ArrayBounds) > 0 {

@@ -16,6 +16,9 @@ import (
 // Literals reads the literals whose value depends on a session's time zone, DateStyle or IntervalStyle.
 type Literals struct {
 	Session *expr.Ctx
+	// Prepared, unless it is nil, is a statement whose own literals are read by PreparedIn, the settings of its PREPARE.
+	Prepared   *parse.Statement
+	PreparedIn *expr.Ctx
 	// Used is set when a plan has such a value, and so holds for these settings only. Timed is set when a definition has a literal such as
 	// 'today', so that its plan holds for one transaction.
 	Used, Timed bool
@@ -44,11 +47,15 @@ func (a *analyzer) sessionLiteral(text row.Value, to row.Type, loc int32) (v row
 	if err != nil {
 		return row.Null, false, err
 	}
-	if v, err = cast(l.Session, text); err != nil {
+	session := l.Session
+	if l.Prepared != nil && l.Prepared == a.st {
+		session = l.PreparedIn
+	}
+	if v, err = cast(session, text); err != nil {
 		return row.Null, false, err
 	}
 	// A literal such as 'today' depends on the clock, which shows if it has another value at a later time.
-	later := *l.Session
+	later := *session
 	later.Now = later.Now.Add(200*24*time.Hour + time.Minute) // in another season, too
 	if other, err := cast(&later, text); err != nil || v.Text(to) != other.Text(to) {
 		if a.spelled == nil {
@@ -76,6 +83,9 @@ func (a *analyzer) sessionLiteral(text row.Value, to row.Type, loc int32) (v row
 	}
 	return v, true, nil
 }
+
+// isSessionless reports whether the text is a definition that must mean the same without the session that runs it.
+func (a *analyzer) isSessionless() bool { return a.spelled != nil && !a.inBody }
 
 // relationLiteral records the relation that a regclass literal of a stored text names.
 func (a *analyzer) relationLiteral(name string, to row.Type, loc int32) {

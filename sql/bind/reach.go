@@ -131,7 +131,7 @@ func (x *Reach) agreesWith(path []string) bool {
 // seals reports whether a call runs on the sealed host. A call in a stored definition does whenever it can, so that it has one meaning on
 // every node. Any other call follows the search path in effect, and is sealed only if that makes no difference.
 func (a *analyzer) seals(x *Reach) bool {
-	if !x.Sealed() || a.o.sealed || a.o.Stored || a.spelled != nil {
+	if !x.Sealed() || a.o.sealed || a.o.Stored || a.isSessionless() {
 		return x.Sealed()
 	}
 	for r := range x.Callees {

@@ -48,7 +48,7 @@ func (a *analyzer) noteCall(o *overload, loc int32) error {
 	if a.o.Calls.Routines = append(a.o.Calls.Routines, o.Routine); len(a.o.Calls.Routines) > maxCalls {
 		return errs.SQL(codes.StatementTooComplex, "the statement has more than %d calls of functions", maxCalls)
 	}
-	if a.spelled != nil && catalog.IsTemporary(o.ID) {
+	if a.isSessionless() && catalog.IsTemporary(o.ID) {
 		return errs.SQL(codes.FeatureNotSupported, "a stored definition cannot call temporary function %s", o.Name)
 	}
 	reach := a.reach(o.in, o.Routine)

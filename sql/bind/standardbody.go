@@ -15,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// ResolveBody resolves the names in a RETURN or BEGIN ATOMIC body when the routine is created, as for the query of a view. It rewrites
-// r.Body in its canonical form, with one statement on each line, and fills r.Uses.
+// ResolveBody resolves the names and reads the literals of a RETURN or BEGIN ATOMIC body when the routine is created, as for the query of a
+// view. It rewrites r.Body in its canonical form, with one statement on each line, and fills r.Uses.
 func ResolveBody(r *catalog.Routine, o Options) error {
 	text, err := textedit.New(r.Body)
 	if err != nil {
@@ -77,6 +77,9 @@ func traceBody(r *catalog.Routine, o Options, visit func(*analyzer)) error {
 	for _, q := range p.SQL {
 		a := newAnalyzer(q.Statement, Options{Context: o.Context, Catalog: o.Catalog, SearchPath: o.SearchPath, As: o.As, Stored: o.Stored, Variables: fn.Variables(p, q)})
 		a.variables, a.trace, a.keepsCalls = a.o.Variables, newTrace(), true
+		if o.Literals != nil {
+			a.o.Literals, a.spelled, a.inBody = o.Literals, map[int32]string{}, true
+		}
 		if _, err := a.statement(q.Statement.Tree); err != nil {
 			return parse.WithoutPosition(err)
 		}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -24,6 +26,8 @@ type KeyFinder struct {
 	compile func(*catalog.Relation) (*Codec, error)
 	ends    map[log.Effect]int64
 	err     error
+	// isGuess says that the record of the last digest may have another key.
+	isGuess bool
 }
 
 // NewKeyFinder returns the finder of a relation. compile returns a codec of a definition, for the caller alone.
@@ -56,7 +60,9 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 		}
 	}
 	reader := f.readers[i]
+	reader.isGuess = false
 	found := reader.read(r, effect)
+	f.isGuess = reader.isGuess
 	producedErr := reader.produced.takeRegistryErr()
 	lenientErr := reader.lenient.takeRegistryErr()
 	f.err = cmp.Or(producedErr, lenientErr)
@@ -67,7 +73,8 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 }
 
 // DigestsOfRejected is Digest for a row of the relation's rejected records. A record whose key and value disagree belongs to both keys.
-func (f *KeyFinder) DigestsOfRejected(l log.Log, rejected row.Row) (ofValue, ofKey log.KeyDigest) {
+// isCertain is false if the record may belong to yet another key, because its own cannot be read or is only guessed.
+func (f *KeyFinder) DigestsOfRejected(l log.Log, rejected row.Row) (ofValue, ofKey log.KeyDigest, isCertain bool) {
 	original := func(v row.Value) []byte {
 		if v.IsNull() {
 			return nil
@@ -85,7 +92,9 @@ func (f *KeyFinder) DigestsOfRejected(l log.Log, rejected row.Row) (ofValue, ofK
 		}
 		effect.Position = before
 	}
-	return f.Digest(r, effect), f.Digest(record.Record{Key: r.Key}, effect)
+	ofValue = f.Digest(r, effect)
+	isCertain = ofValue != log.KeyDigest{} && !f.isGuess
+	return ofValue, f.Digest(record.Record{Key: r.Key}, effect), isCertain
 }
 
 // endAt is log.Log.EndAt with a cache, because it searches the log.
@@ -107,6 +116,8 @@ type keyReader struct {
 	lenient *mappingDecoder
 	// fields find the columns in a value that is not valid JSON.
 	fields []*regexp.Regexp
+	// isGuess is set when search takes a column from a text that may spell it otherwise, or that has its field twice.
+	isGuess bool
 }
 
 func newKeyReader(rel *catalog.Relation, key []int, compile func(*catalog.Relation) (*Codec, error)) (*keyReader, error) {
@@ -177,12 +188,16 @@ func (k *keyReader) search(r record.Record) row.Row {
 			found[i] = ofKey[i]
 		}
 		if !found[i].IsNull() {
+			// A decoder may have replaced the bytes of another encoding.
+			k.isGuess = k.isGuess || found[i].Kind() == row.KindText && strings.ContainsRune(found[i].Str(), utf8.RuneError)
 			continue
 		}
-		if match := k.fields[n].FindSubmatch(r.Value); match != nil {
-			if v, err := row.ParseText(m.schema.Columns[i].Type, string(match[1])+string(match[2])); err == nil {
+		if matches := k.fields[n].FindAllSubmatch(r.Value, 2); matches != nil {
+			text := string(matches[0][1]) + string(matches[0][2])
+			if v, err := row.ParseText(m.schema.Columns[i].Type, text); err == nil {
 				found[i] = v
 			}
+			k.isGuess = k.isGuess || len(matches) > 1 || strings.ContainsAny(text, `\"`) || !utf8.ValidString(text)
 		}
 	}
 	return found

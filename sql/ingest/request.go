@@ -139,3 +139,21 @@ func (c *Codec) Request(r record.Record) (out Requested, _ error) {
 	}
 	return out, nil
 }
+
+// FindGenerated returns a generated column for which a record has a value, or nil. It is nil for a record that is no row, too.
+func (c *Codec) FindGenerated(r record.Record) *catalog.Column {
+	if len(c.rules.Generated) == 0 {
+		return nil
+	}
+	asked, err := c.Request(r)
+	if err != nil || asked.Deletes {
+		return nil
+	}
+	for _, g := range c.rules.Generated {
+		mayBeOfKey := r.Key != nil && slices.Contains(c.Relation.Key, g.Column)
+		if v := asked.Row[g.Column]; !v.IsNull() && !isMissing(v) && !mayBeOfKey {
+			return &c.Relation.Columns[g.Column]
+		}
+	}
+	return nil
+}

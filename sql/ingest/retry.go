@@ -12,9 +12,11 @@ import (
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // After a definition has changed, records that were rejected may fit. Retry appends a copy of each such record to the same topic. It works in
@@ -37,22 +39,23 @@ const (
 // Retries counts what Retry has done.
 type Retries struct {
 	Copied int64
-	// Superseded are the records that pass now, but whose row a later record or TRUNCATE has changed.
+	// Superseded are the records that pass now, but whose row a later record, TRUNCATE or erasure has changed.
 	Superseded int64
 }
 
 // Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, ascending, for
 // each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of its
 // row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is the sequence of the last append
-// before the table's last TRUNCATE.
+// before the table's last TRUNCATE. A record from before an erasure of its key is superseded too: it could not be read then.
 //
 // Errors: 40001 when other writers keep appending first, and those of the log. The copies made until then stay.
-func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64) (Retries, error) {
+func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64, erasures []*catalog.Erasure) (Retries, error) {
 	topic, ok := l.TopicByID(c.Relation.Topic)
 	if !ok || c.decoder == nil {
 		return Retries{}, errs.SQL(codes.UndefinedTable, "topic %q does not exist", c.Relation.TopicName)
 	}
 	r := &retry{log: l, codec: c, rejected: rejected, truncated: truncated, copied: map[int32]map[int64]bool{}, next: make([]int64, topic.Partitions)}
+	r.erased = catalog.KeysByRelation(slices.DeleteFunc(slices.Clone(erasures), func(e *catalog.Erasure) bool { return e.Topic != topic.ID }))
 	for {
 		if err := r.gather(ctx); err != nil || len(r.candidates) == 0 {
 			return r.counts, err
@@ -79,6 +82,7 @@ type retry struct {
 	codec     *Codec
 	rejected  map[int32][]int64
 	truncated uint64
+	erased    map[*catalog.Relation]catalog.ErasedKeys
 	copied    map[int32]map[int64]bool
 	next      []int64 // the offset of each partition from which the next round gathers
 	commits   map[partitionProducer]commitMarker
@@ -208,7 +212,7 @@ func (r *retry) gather(ctx context.Context) (err error) {
 				return true, nil
 			}
 			key, passes, err := r.codec.findRowKey(rec, o.partition)
-			if passes && o.at.Sequence <= r.truncated {
+			if passes && (o.at.Sequence <= r.truncated || r.isErased(o, rec)) {
 				r.counts.Superseded++
 			} else if passes {
 				c := r.newCandidate(o, rec, key)
@@ -219,6 +223,28 @@ func (r *retry) gather(ctx context.Context) (err error) {
 		})
 	}
 	return err
+}
+
+// isErased reports whether the key of a record that passes now was erased after the record.
+func (r *retry) isErased(o recordOrder, rec record.Record) bool {
+	rel := r.codec.Relation
+	key := rel.ErasableKey()
+	if len(r.erased) == 0 || key == nil {
+		return false
+	}
+	into, deleted, _ := r.codec.decoder.decodeChange(rec, Place{Topic: rel.Topic, Partition: o.partition}, true)
+	if into == nil || deleted || r.codec.rules.Generate(into) != nil {
+		return false
+	}
+	for then, keys := range r.erased {
+		if then.KeyEra != rel.KeyEra || !slices.Equal(then.ErasableKey(), key) {
+			continue
+		}
+		if at, found := keys[rows.DigestAs(then, rel, key, into)]; found && !at.Less(o.at) {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *retry) newCandidate(o recordOrder, rec record.Record, key []byte) candidate {
@@ -335,4 +361,11 @@ func (r *retry) produce(ctx context.Context, a log.Append, list []candidate) err
 	}
 	r.counts.Copied += int64(len(list))
 	return nil
+}
+
+// KeyOfRejected returns the heap key that a record has in the relation of rejected records.
+func KeyOfRejected(rejected *catalog.Relation, partition int32, offset int64) []byte {
+	r := make(row.Row, len(rejected.Columns))
+	r[rejected.Key[0]], r[rejected.Key[1]] = row.NewInt(int64(partition)), row.NewInt(offset)
+	return rows.Key(nil, rejected, r)
 }

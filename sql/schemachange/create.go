@@ -96,7 +96,22 @@ func (s *Changer) createRelation(ctx context.Context, c *plan.CreateRelation) (r
 	if err := d.addWithTopic(rel); err != nil {
 		return nil, false, err
 	}
+	if c.Fill && rel.Options["topic"] == "" && d.beginsWithRecords(rel) {
+		return nil, false, errs.SQL(codes.DuplicateRelation, "topic %q already exists, and its records would become rows of %q", rel.TopicName, rel.Name).
+			WithHint("Choose another name, or ask for these records with WITH (topic = '%s').", rel.TopicName)
+	}
 	return rel, true, d.joinPublications(rel)
+}
+
+// beginsWithRecords reports whether a new relation has taken over a topic that has records, or another program's topic in a Kafka cluster.
+func (d *definer) beginsWithRecords(rel *catalog.Relation) bool {
+	t, _ := d.s.db.o.Log.TopicByID(rel.Topic)
+	for i := range t.Partitions {
+		if b, err := d.s.db.o.Log.Bounds(log.Partition{Topic: t.ID, Index: i}); err == nil && b.End > b.Start {
+			return true
+		}
+	}
+	return rel.OverExternalTopic && !slices.Contains(d.vacant, rel.TopicName)
 }
 
 // keepRepeatedQuery gives a view the text of the one that it replaces, if the statement only repeats that query in another format or as the

@@ -11,8 +11,10 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/sql/expr"
+	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views"
@@ -70,7 +72,7 @@ func (d *definer) unread(raw *catalog.Relation) error {
 func formatOf(r *catalog.Relation) string { return cmp.Or(r.Options["format"], "json") }
 
 // redeclare puts next, which has another format, in the place of old, and has it read the topic from its beginning. Rows of old could
-// come out differently under today's defaults and constraints, so it must have none.
+// come out differently under today's defaults and constraints, so it must have none. Nor may a record bring back a row that was removed.
 func (d *definer) redeclare(ctx context.Context, old, next *catalog.Relation) error {
 	s := d.s
 	if err := d.lockTable(old, txn.AccessExclusive); err != nil {
@@ -83,9 +85,14 @@ func (d *definer) redeclare(ctx context.Context, old, next *catalog.Relation) er
 	if err != nil {
 		return err
 	}
+	if empty && old.Replaces == 0 && s.isCommitted(old) {
+		if empty, err = s.hasOnlyRejected(ctx, old); err != nil {
+			return err
+		}
+	}
 	if !empty || old.Replaces != 0 {
-		return errs.SQL(codes.FeatureNotSupported, "parameter \"format\" of %q cannot be changed once it has rows", old.Name).
-			WithHint("ALTER TABLE ... SET (keep_topic), drop the table, and declare it again over its topic.")
+		return errs.SQL(codes.FeatureNotSupported, "parameter \"format\" of %q cannot be changed once it has had rows", old.Name).
+			WithHint("Create another table. To read all records again, removed ones too: SET (keep_topic), drop the table, and declare it over its topic.")
 	}
 	d.renumber(old, next)
 	if next.CreatedTopic, err = s.createdTopic(ctx, old); err != nil { // Starts is about to hide the answer.
@@ -134,6 +141,54 @@ func (d *definer) empty(ctx context.Context, rel *catalog.Relation) (bool, error
 		return false, errors.Join(err, held.Release())
 	}
 	return stored == nil || stored.Rows == 0, held.Release()
+}
+
+// hasOnlyRejected reports whether each record in the topic of a table or stream is rejected, and no TRUNCATE or erasure has come after it.
+func (s *Changer) hasOnlyRejected(ctx context.Context, rel *catalog.Relation) (_ bool, err error) {
+	rejected, ok := s.snapshot().RejectedOf(rel.ID)
+	if !ok {
+		return true, nil
+	}
+	isEmptied := rejected.Truncated != 0 || slices.ContainsFunc(s.db.o.Catalog.Erasures(), func(e *catalog.Erasure) bool { return e.Topic == rel.Topic })
+	ends := s.stableOffsets(rel)
+	held, err := s.db.o.Versions.AcquireFor(ctx, views.Need{At: s.db.o.Log.End()})
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, held.Release()) }()
+	if err := held.Value.Tables.Await(ctx, rejected.ID); err != nil {
+		return false, err
+	}
+	var it record.Iterator
+	for i, end := range ends {
+		if end == 0 {
+			continue
+		}
+		reader, err := record.ReadCommitted(s.db.o.Log, log.Partition{Topic: rel.Topic, Index: int32(i)})
+		if err != nil {
+			return false, err
+		}
+		reader.Until(end)
+		for reader.Next(ctx) {
+			if err := it.Reset(reader.Batch()); err != nil {
+				return false, err
+			}
+			for it.Next() {
+				if offset := it.Record().Offset; reader.Within(offset) {
+					if _, found, err := held.Value.Tables.Get(rejected.ID, ingest.KeyOfRejected(rejected, int32(i), offset)); isEmptied || !found {
+						return false, err
+					}
+				}
+			}
+			if err := it.Err(); err != nil {
+				return false, err
+			}
+		}
+		if err := reader.Err(); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // chooseMapping returns the Mapping for a new definition of a table or stream.

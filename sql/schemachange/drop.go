@@ -195,5 +195,8 @@ func (d *definer) dropRelation(ctx context.Context, rel *catalog.Relation) error
 	if err := d.dropWithTopic(ctx, rel); err != nil {
 		return err
 	}
+	if err := d.revealTopic(rel); err != nil {
+		return err
+	}
 	return d.dropOwned(ctx, rel)
 }

@@ -233,6 +233,9 @@ func (d *definer) followColumns(before *catalog.Snapshot, old *catalog.Relation,
 // RemoveEvents removes the events of a stream that meet a condition, which is stored SQL text, and reprocesses the views above the stream. It
 // returns the number of those events.
 func (s *Changer) RemoveEvents(ctx context.Context, stream *catalog.Relation, condition string) (events int64, err error) {
+	if condition == catalog.AllEvents { // That text would skip the events without counting them.
+		condition = "NOT false"
+	}
 	err = s.followed(ctx, false, func() error {
 		d, err := s.defineOver(ctx, stream)
 		if err != nil {

@@ -45,13 +45,30 @@ func (d *definer) mayTakeOver(name string) error {
 	return s.who().MayTakeOver(s.snapshot(), name, raw)
 }
 
-// mayShadow is mayTakeOver for a relation of any kind that gets the name of a topic without a schema, and would answer the queries of its readers.
+// mayShadow fails for a relation that would hide a topic without a schema by getting its name. One that takes the topic over has dropped
+// the raw relation before.
 func (d *definer) mayShadow(rel *catalog.Relation) error {
 	if rel == nil {
 		return nil
 	}
 	if raw, ok := d.s.snapshot().Lookup(rel.Schema, rel.Name); ok && raw.Kind == catalog.Raw && raw.ID != rel.ID {
-		return d.mayTakeOver(raw.TopicName)
+		if err := d.mayTakeOver(raw.TopicName); err != nil {
+			return err
+		}
+		return errs.SQL(codes.DuplicateRelation, "relation %q already exists", rel.Name).WithDetail("It shows the records of topic %q.", raw.TopicName)
 	}
 	return nil
+}
+
+// revealTopic gives a topic without a schema its name back, after the drop of a relation that an earlier release has let hide it.
+func (d *definer) revealTopic(dropped *catalog.Relation) error {
+	t, _ := d.s.db.o.Log.Topic(dropped.Name)
+	raw, ok := d.s.snapshot().ByTopic(t.ID)
+	if !ok || raw.Kind != catalog.Raw || raw.Name != dropped.Name || raw.Schema != dropped.Schema || d.s.session.Database() != catalog.DatabaseID {
+		return nil
+	}
+	if _, isNamed := d.s.snapshot().Lookup(raw.Schema, raw.Name); isNamed {
+		return nil
+	}
+	return d.add(&catalog.Record{ID: raw.ID, Relation: clone(raw), Topic: d.s.topicOf(raw)})
 }

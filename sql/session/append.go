@@ -226,6 +226,10 @@ func (a *Append) Judge(t *Target, r record.Record, partition int32, mayMove bool
 			return 0, err
 		}
 	}
+	if c := t.local.FindGenerated(r); c != nil {
+		return 0, errs.SQL(bind.GeneratedAlways, "cannot insert a non-DEFAULT value into column %q", c.Name).
+			WithDetail("It is a generated column.").WithHint("Leave it out of the record.")
+	}
 	t.codec.ExamineKey(r, &t.keys)
 	if !a.NeedsStatements && t.local != t.codec && !t.codec.RequestsAlike(t.local, r) {
 		a.NeedsStatements = true

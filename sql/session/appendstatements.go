@@ -162,7 +162,7 @@ func (a *Append) write(ctx context.Context, run *appendedRun) error {
 	if first.Target.Secured {
 		who = s.identify().planningRole()
 	}
-	p, err := s.prepareAs(ctx, who, list[0], nil, nil)
+	p, err := s.prepareAs(ctx, who, list[0], nil, nil, nil)
 	if err != nil {
 		return err
 	}

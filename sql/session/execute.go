@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/sql/routine"
@@ -178,7 +179,11 @@ func (s *Session) runPlan(ctx context.Context, p *prepared, args []row.Value) (*
 
 // replan plans a statement again. It fails if the result columns have changed, and the client has been told the old ones.
 func (s *Session) replan(ctx context.Context, p *prepared, d description) (*prepared, error) {
-	fresh, err := s.prepareWith(ctx, p.statement, p.params, p.variables)
+	var pinned *expr.Settings
+	if p.isPinned {
+		pinned = p.literalsIn
+	}
+	fresh, err := s.prepareAs(ctx, s.identify().planningRole(), p.statement, p.params, p.variables, pinned)
 	if err == nil && d == described && !sameColumns(fresh.columns, p.columns) {
 		err = errs.SQL(codes.FeatureNotSupported, "cached plan must not change result type")
 	}

@@ -4,13 +4,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // This file finds out whether a table or stream had only been added to when a role got its privileges. Its topic then has nothing that the role could
@@ -43,11 +48,84 @@ func (d *Database) mayHaveLostRows(rel *catalog.Relation, at log.Position) bool 
 	if rel.Kind == catalog.Stream {
 		check = d.checkNoEventWasGone
 	}
-	err := check(ctx, rel, at)
+	err := d.checkAllWereRows(ctx, rel, at)
+	if err == nil {
+		err = check(ctx, rel, at)
+	}
 	if err == nil || errors.Is(err, errMayHaveLost) {
 		d.lostRows.Store(topicUntil{rel.Topic, at}, err != nil)
 	}
 	return err != nil
+}
+
+// checkAllWereRows fails with errMayHaveLost if a record of a table or stream had been rejected or aborted by a Position.
+func (d *Database) checkAllWereRows(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	held, err := d.o.Versions.AcquireFor(ctx, views.Need{At: slices.MinFunc([]log.Position{at, d.o.Log.End()}, log.Position.Compare)})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = held.Release() }() // The version is only read.
+	declared, ok := held.Value.Catalog.ByTopic(rel.Topic) // A rewrite gives it another id.
+	if !ok {
+		return errs.New(errs.NotFound, "%q does not exist", rel.Name)
+	}
+	rejected, ok := held.Value.Catalog.RejectedOf(declared.ID)
+	if !ok { // It is internal, and no client produces to it.
+		return nil
+	}
+	if err := held.Value.Tables.Await(ctx, rejected.ID); err != nil {
+		return err
+	}
+	topic, _ := d.o.Log.TopicByID(rel.Topic)
+	for i := range topic.Partitions {
+		partition := log.Partition{Topic: rel.Topic, Index: i}
+		ofRejected, err := firstRejected(held.Value.Tables, rejected, i)
+		ofAbort, abortErr := d.firstAbort(partition)
+		if err := cmp.Or(err, abortErr); err != nil {
+			return err
+		}
+		first := min(ofRejected, ofAbort)
+		if first == noOffset {
+			continue
+		}
+		if end, err := d.o.Log.EndAt(partition, at); err != nil || first < end {
+			return cmp.Or(err, errMayHaveLost)
+		}
+	}
+	return nil
+}
+
+// noOffset is later than every offset.
+const noOffset = math.MaxInt64
+
+// firstRejected returns the offset of a partition's first rejected record, or noOffset.
+func firstRejected(tables *heap.Snapshot, rejected *catalog.Relation, partition int32) (int64, error) {
+	it := tables.Scan(rejected.ID, ingest.KeyOfRejected(rejected, partition, 0), ingest.KeyOfRejected(rejected, partition, noOffset), false)
+	defer func() { _ = it.Close() }() // Err has its failures.
+	if !it.Next() {
+		return noOffset, it.Err()
+	}
+	r, err := rows.Decode(rejected, it.Value())
+	if err != nil {
+		return 0, err
+	}
+	return r[rejected.Key[1]].Int(), nil
+}
+
+// firstAbort returns the offset of the marker of a partition's first aborted transaction, or noOffset.
+func (d *Database) firstAbort(p log.Partition) (int64, error) {
+	bounds, _ := d.o.Log.Bounds(p) // a partition that does not exist yet has no records
+	for from := bounds.Start; from < bounds.End; {
+		aborted, upTo, err := d.o.Log.Aborted(p, from, bounds.End)
+		if err != nil {
+			return 0, err
+		}
+		if len(aborted) > 0 {
+			return aborted[0].Last, nil
+		}
+		from = max(upTo, from+1)
+	}
+	return noOffset, nil
 }
 
 // checkOnlyAdded fails with errMayHaveLost unless each record of a table up to a Position has added a row with a key of its own.

@@ -38,6 +38,9 @@ type prepared struct {
 	rowSecurityOff bool          // set if it was planned with row_security = off
 	// literals has the session's TimeZone, DateStyle and IntervalStyle if they have affected a literal of the statement, and "" otherwise.
 	literals string
+	// literalsIn has the settings by which such literals were read. isPinned says that they are those of an earlier PREPARE, and hold for each new plan.
+	literalsIn *expr.Settings
+	isPinned   bool
 	// onlyForTxStart is zero if any transaction may use the plan. Otherwise it is the start time of the only transaction that may, for example
 	// because a literal such as 'now' was evaluated during planning. refreshed is the length of transaction.refreshed at that time, because the
 	// plan replaces the materialized views in that list by their queries.
@@ -148,15 +151,17 @@ func (s *Session) prepare(ctx context.Context, st *parse.Statement, types []row.
 // prepareWith plans a statement, or returns its cached plan. variables is not nil for a statement in the body of a function or procedure. Such
 // a plan bypasses the shared plan cache, because the routine caches it itself.
 func (s *Session) prepareWith(ctx context.Context, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
-	return s.prepareAs(ctx, s.identify().planningRole(), st, types, variables)
+	return s.prepareAs(ctx, s.identify().planningRole(), st, types, variables, nil)
 }
 
-// prepareAs is prepareWith under the privileges and policies of the role who.
-func (s *Session) prepareAs(ctx context.Context, who *auth.Subject, st *parse.Statement, types []row.Type, variables *routine.Variables) (*prepared, error) {
+// prepareAs is prepareWith under the privileges and policies of the role who. Unless pinned is nil, it reads the statement's literals by those
+// settings instead of the session's, and shares no plan.
+func (s *Session) prepareAs(ctx context.Context, who *auth.Subject, st *parse.Statement, types []row.Type, variables *routine.Variables,
+	pinned *expr.Settings) (*prepared, error) {
 	id := s.identify()
 	key := planKey{database: s.database, text: st.Text(), path: id.pathText, types: typesKey(types), who: who, rowSecurityOff: id.rowSecurityOff}
 	snap := id.catalog
-	if p := s.db.plans.get(key, snap); p != nil && p.suitsSession(s) && variables == nil {
+	if p := s.db.plans.get(key, snap); p != nil && p.suitsSession(s) && variables == nil && pinned == nil {
 		return p, nil
 	}
 	ctx, done := s.beginActivityIfLong(ctx, key.text)
@@ -168,6 +173,9 @@ func (s *Session) prepareAs(ctx context.Context, who *auth.Subject, st *parse.St
 		o.Before = s.db.o.Catalog.Current()
 	}
 	o.Variables, o.Calls = variables, &bind.Calls{}
+	if pinned != nil {
+		o.Literals.Prepared, o.Literals.PreparedIn = st, pinned.At(o.Literals.Session.Now)
+	}
 	checked, params, err := bind.Analyze(st, o)
 	if err != nil {
 		return nil, err
@@ -177,6 +185,10 @@ func (s *Session) prepareAs(ctx context.Context, who *auth.Subject, st *parse.St
 	p := s.newPrepared(st, checked, params, key.path, o)
 	if inlined != nil {
 		p.inlined = s.newPrepared(st, inlined, params, key.path, o)
+	}
+	if pinned != nil {
+		p.literalsIn, p.isPinned = pinned, true
+		return p, nil
 	}
 	// Other sessions must not get a plan that may rely on uncommitted DDL, uncommitted changes of roles, or temporary objects.
 	seesPrivateObjects := s.changer.Catalog() != nil || s.changer.Roles() != nil || len(s.temporaries.records) > 0
@@ -194,7 +206,7 @@ func (s *Session) newPrepared(st *parse.Statement, checked plan.Statement, param
 	p.variables, p.calls = o.Variables, *o.Calls
 	// The binder sets Used if a literal has depended on the session's settings, and Timed if a definition has a literal such as 'today'.
 	if o.Literals.Used {
-		p.literals = s.parsedSettings().literals
+		p.literals, p.literalsIn = s.parsedSettings().literals, new(o.Literals.Session.Settings())
 	}
 	if o.Literals.Timed || p.refreshed > 0 {
 		p.onlyForTxStart = o.Literals.Session.Now
@@ -337,6 +349,9 @@ func (s *frame) bindNamed(ctx context.Context, st *plan.Execute, args []row.Valu
 		}
 	}
 	if p, values = p.resolveShared(values); p.isStale(s.Session) {
+		if p.literals != "" && p.literals != s.parsedSettings().literals { // Other sessions share p, so a stand-in carries the pin.
+			p = &prepared{statement: p.statement, params: p.params, columns: p.columns, literalsIn: p.literalsIn, isPinned: true}
+		}
 		fresh, err := s.replan(ctx, p, described)
 		if err != nil {
 			return nil, nil, err

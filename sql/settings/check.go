@@ -19,6 +19,7 @@ var checks = map[string]func(value string) (string, error){
 	"DateStyle":                   dateStyle,
 	"TimeZone":                    timeZone,
 	"standard_conforming_strings": obeysOnly("on", "Strings take backslashes only as E'...'."),
+	"backslash_quote":             backslashQuote,
 	"array_nulls":                 obeysOnly("on", "NULL without quotes is always a null element of an array."),
 	"transform_null_equals":       obeysOnly("off", "Write IS NULL instead of = NULL."),
 	"quote_all_identifiers":       obeysOnly("off", "A name is quoted only where it needs quotes."),
@@ -39,6 +40,14 @@ func accessMethod(v string) (string, error) {
 		return v, nil
 	}
 	return only("heap", "Table access method is always heap.")(v)
+}
+
+// backslashQuote takes on and safe_encoding, which are alike in UTF8.
+func backslashQuote(v string) (string, error) {
+	if v == "on" || v == "safe_encoding" {
+		return v, nil
+	}
+	return "", notObeyed(`E'...' always takes \' for a quote.`)
 }
 
 // only returns a check that accepts one value, and the empty string.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log/access"
 )
 
 // Session holds one session's values, by their names in lower case. now and after are replaced and never modified, so a savepoint keeps
@@ -193,6 +194,8 @@ func checkCustomName(name string) error {
 	case !customName.MatchString(name):
 		return errs.SQL(codes.InvalidName, "invalid configuration parameter name %q", name).
 			WithDetail("The name of a custom parameter is two or more identifiers with dots between them.")
+	case strings.HasPrefix(Key(name), "miracledb.") && Key(name) != access.StatementsPerSecond:
+		return errs.SQL(codes.InvalidName, "invalid configuration parameter name %q", name).WithDetail(`"miracledb" is a reserved prefix.`)
 	}
 	return nil
 }
@@ -214,7 +217,7 @@ func (s *Session) Set(name, value string, local bool) error {
 // SetCustom is SET LOCAL of a custom setting whose name is not checked, because a stored function may have an invalid one.
 func (s *Session) SetCustom(name, value string) { s.put(Key(name), &value, true) }
 
-// IsInvalidName reports whether an error says that the name of a custom setting is not one of identifiers.
+// IsInvalidName reports whether an error says that the name of a custom setting is not one of identifiers, or is reserved.
 func IsInvalidName(err error) bool {
 	e, ok := errors.AsType[*errs.Error](err)
 	return ok && e.State == codes.InvalidName
