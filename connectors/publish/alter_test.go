@@ -37,13 +37,6 @@ func TestRewriteOfAPublishedTable(t *testing.T) {
 		t.Errorf("nothing is lost, and yet: %s", warned)
 	}
 	nodetest.Expect(t, c, "SELECT _value::json->>'op' FROM out ORDER BY _offset", "r\nu\nd\n")
-	if nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)", "INSERT INTO t VALUES (2, 2); ALTER TABLE t ALTER v TYPE text"); !strings.Contains(warned, "commit them first") {
-		t.Errorf("the insert is not sent as one, and the warning is %q", warned)
-	}
-	warned = ""
-	if nodetest.Exec(t, c, "INSERT INTO t VALUES (3, 3)", "DROP TABLE t"); !strings.Contains(warned, "has not sent are lost") {
-		t.Errorf("the last insert is not sent, and the warning is %q", warned)
-	}
 }
 
 // The server's first schema is registered while the ALTER TABLE waits. The second one is incompatible with it.

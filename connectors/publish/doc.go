@@ -15,8 +15,8 @@
 // An Avro or Protobuf schema follows from the columns and from the earlier versions of its subject in the schema registry (subject.go,
 // fields.go). A field's name and number therefore never pass to another column, and its type never gives old records another meaning.
 //
-// When ALTER TABLE rewrites a table, no history leads across the rewrite, so the rewriting transaction writes the records for it itself
-// (rewrite.go).
+// No history leads across a definition that gives rows other records, such as a rewrite. Either its transaction writes the records for it
+// (rewrite.go), or the new member compares its relation with what the topic has (reconcile.go). sql/schemachange chooses.
 //
 // A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the removal of
 // old history. Records that the endpoint does not accept go to a topic of dead letters (deadletters.go).

@@ -2,11 +2,7 @@ package publish_test
 
 import (
 	"fmt"
-	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -37,26 +33,21 @@ func TestANewTopicGetsWhatTheOldOneHasNot(t *testing.T) {
 	}
 }
 
+// The topic has no partition 1. Only a user who removes the relation gives up a row that cannot be sent.
 func TestARelationThatLeavesIsSentUpToTheCommit(t *testing.T) {
-	for _, change := range []string{"ALTER PUBLICATION p DROP TABLE v", "CREATE OR REPLACE VIEW v AS SELECT * FROM u"} {
-		for part, want := range []string{"1 sent, warned: false", "0 sent, warned: true"} {
+	for change, isRefused := range map[string]bool{"ALTER PUBLICATION p DROP TABLE v": false, "CREATE OR REPLACE VIEW v AS SELECT * FROM u": true} {
+		for part, sent := range []string{"1", "0"} {
 			s := nodetest.Start(t)
-			other := s.Connect(t)
-			config, warned := other.Config(), ""
-			config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { warned += n.Message }
-			c, err := pgx.ConnectConfig(t.Context(), config)
-			if err != nil {
-				t.Fatal(err)
-			}
+			c, other := s.Connect(t), s.Connect(t)
 			nodetest.Exec(t, c, "CREATE TABLE t (id int, part int) WITH (append_only)", "CREATE TABLE u (id int, part int) WITH (append_only)",
 				"CREATE VIEW v AS SELECT * FROM t", "CREATE PUBLICATION p FOR TABLE v WITH (topic = 'a', partition_column = 'part')", "BEGIN", change)
 			nodetest.Exec(t, other, fmt.Sprintf("INSERT INTO t VALUES (1, %d)", part))
-			nodetest.Exec(t, c, "COMMIT")
-			got := fmt.Sprintf("%s sent, warned: %v", nodetest.Text(t, c, "SELECT count(*) FROM a"), strings.Contains(warned, "has not sent are lost"))
-			if got != want {
-				t.Errorf("%s, with a row for partition %d: %s, want %s", change, part, got, want)
+			if isRefused && part == 1 {
+				nodetest.Refused(t, c, "COMMIT", "55000")
+			} else {
+				nodetest.Exec(t, c, "COMMIT")
 			}
-			_ = c.Close(t.Context())
+			nodetest.Expect(t, c, "SELECT count(*) FROM a", sent)
 			s.Stop(t)
 		}
 	}

@@ -2,9 +2,11 @@ package publish
 
 import (
 	"context"
+	"io"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -41,7 +43,39 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 			holds = append(holds, hold)
 		}
 	}
+	if keeps != views.LogRecords || id != 0 {
+		return holds
+	}
+	for _, pub := range snap.Publications() {
+		if after, isWaiting := p.findUndelivered(pub); isWaiting {
+			holds = append(holds, views.HistoryHold{Name: pub.Name, After: after})
+		}
+	}
 	return holds
+}
+
+// findUndelivered returns a Position before the first record that waits in the queue of a publication's webhook. isWaiting is false if there
+// is none.
+func (p *Publisher) findUndelivered(pub *catalog.Publication) (after log.Position, isWaiting bool) {
+	queue, exists := p.o.Log.Topic(pub.Option("topic"))
+	if pub.Endpoint == "" || !exists {
+		return after, false
+	}
+	var from int64
+	if hook := p.ledger.get(pub.ID); hook.Topic == queue.ID.String() {
+		from = hook.Offset
+	}
+	if j := p.jobs()[pub.ID]; j != nil && j.publication == pub {
+		from = max(from, j.sent.Load())
+	}
+	_, err := readRecords(context.Background(), p.o.Log, queue.ID, from, func(r record.Record) error {
+		if r.Value == nil || !isForWebhook(r, pub) {
+			return nil
+		}
+		after, _ = delta.ParsePosition(string(r.Headers[0].Value)) // That of the change precedes that of its record.
+		return io.EOF
+	})
+	return after, err != nil // After any other error, all is held.
 }
 
 // isWritten reports whether a published relation is written to a topic or to an Iceberg table.

@@ -51,9 +51,11 @@ type debeziumEncoder struct {
 	keySchema, valueSchema string
 	// former writes the old row of an update. It is this encoder itself, except during the rewrite of a table.
 	former *debeziumEncoder
-	tag    string
-	source []byte // the fields of "source" that all changes have
-	timeOf func(log.Position) time.Time
+	// replaced is the JSON of a row that the topic has, or nil. It makes the next record an update of that row.
+	replaced []byte
+	tag      string
+	source   []byte // the fields of "source" that all changes have
+	timeOf   func(log.Position) time.Time
 	// commit holds the fields of "source" for the changes at position.
 	position log.Position
 	commit   []byte
@@ -110,21 +112,43 @@ const maxImages = int(30 * limit.MiB)
 var debeziumOps = map[feed.Op]byte{feed.Snapshot: 'r', feed.Insert: 'c', feed.Update: 'u', feed.Delete: 'd'}
 
 func (e *debeziumEncoder) value(dst []byte, c *feed.Change, now int64) ([]byte, error) {
-	if c.Position != e.position {
-		e.position = c.Position
-		e.commit = fmt.Appendf(e.commit[:0], `,"ts_ms":%d,"lsn":%d,"position":"%v"`, e.timeOf(c.Position).UnixMilli(), c.Position.Sequence, c.Position)
-	}
 	dst = append(dst, e.valueSchema...)
-	start := len(dst)
-	dst = e.former.row(append(dst, `{"before":`...), c.Before)
+	start, op := len(dst), c.Op
+	dst = append(dst, `{"before":`...)
+	if e.replaced != nil {
+		dst, op = append(dst, e.replaced...), feed.Update
+	} else {
+		dst = e.former.row(dst, c.Before)
+	}
 	dst = e.row(append(dst, `,"after":`...), c.After)
-	if c.Op == feed.Update && len(dst)-start > maxImages {
+	if op == feed.Update && len(dst)-start > maxImages {
 		dst = e.row(append(dst[:start], `{"before":null,"after":`...), c.After)
 	}
+	return e.end(e.endPayload(dst, op, c.Position, now)), nil
+}
+
+// retraction appends the value of the delete of a row that the topic has, with the schema under which it was sent.
+func (e *debeziumEncoder) retraction(dst []byte, old image, at log.Position, now int64) []byte {
+	if len(old.schema) > 0 {
+		dst = fmt.Appendf(dst, `{"schema":%s,"payload":`, old.schema)
+	}
+	dst = e.endPayload(fmt.Appendf(dst, `{"before":%s,"after":null`, old.row), feed.Delete, at, now)
+	if len(old.schema) > 0 {
+		dst = append(dst, '}')
+	}
+	return dst
+}
+
+// endPayload appends what follows the rows of an envelope.
+func (e *debeziumEncoder) endPayload(dst []byte, op feed.Op, at log.Position, now int64) []byte {
+	if at != e.position {
+		e.position = at
+		e.commit = fmt.Appendf(e.commit[:0], `,"ts_ms":%d,"lsn":%d,"position":"%v"`, e.timeOf(at).UnixMilli(), at.Sequence, at)
+	}
 	dst = append(append(dst, e.source...), e.commit...)
-	dst = strconv.AppendBool(append(dst, `,"snapshot":"`...), c.Op == feed.Snapshot)
-	dst = append(append(dst, `"},"op":"`...), debeziumOps[c.Op])
-	return e.end(append(strconv.AppendInt(append(dst, `","ts_ms":`...), now, 10), '}')), nil
+	dst = strconv.AppendBool(append(dst, `,"snapshot":"`...), op == feed.Snapshot)
+	dst = append(append(dst, `"},"op":"`...), debeziumOps[op])
+	return append(strconv.AppendInt(append(dst, `","ts_ms":`...), now, 10), '}')
 }
 
 func (e *debeziumEncoder) row(dst []byte, r row.Row) []byte {

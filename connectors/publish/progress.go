@@ -123,7 +123,7 @@ func (l *ledger) commit(ctx context.Context, through log.Log, out *output, made 
 		return err
 	}
 	// An append with progress alone may use the disk's reserve, because it lets history be removed, which a full disk needs most.
-	ticket, err := through.Submit(ctx, log.Append{Batches: batches, Reserve: len(batches) == 1})
+	ticket, err := through.Submit(ctx, log.Append{Batches: batches, Reserve: len(batches) == 1 && len(made) > 0})
 	if err != nil {
 		return err
 	}

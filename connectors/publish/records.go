@@ -70,7 +70,11 @@ func findTopic(l log.Log, name string) (log.Topic, error) {
 
 // readRecords calls fn for the committed records of a topic's first partition from an offset on, and returns the offset after them.
 func readRecords(ctx context.Context, l log.Log, topic log.TopicID, from int64, fn func(record.Record) error) (int64, error) {
-	reader, err := record.ReadCommittedFrom(l, log.Partition{Topic: topic}, from)
+	return readPartition(ctx, l, log.Partition{Topic: topic}, from, fn)
+}
+
+func readPartition(ctx context.Context, l log.Log, p log.Partition, from int64, fn func(record.Record) error) (int64, error) {
+	reader, err := record.ReadCommittedFrom(l, p, from)
 	if err != nil {
 		return 0, err
 	}

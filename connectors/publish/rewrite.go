@@ -6,52 +6,107 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// difference writes the records for the rewrite of a published table, and implements schemachange.Difference. The rewriting transaction
-// passes it each row before and after the rewrite. A row whose record would be the same as before gets no record.
-type difference struct {
-	ctx      context.Context
-	old, new *target
-	at       log.Position
-	// only is schemachange.Rewrite.Only.
-	only             bool
-	oldRows, newRows *jsonEncoder
-	a, b             []byte
-	write            recordWriter
-	now              int64
+// transactionWriter writes records into the transaction of a schemachange.Succession.
+type transactionWriter struct {
+	ctx   context.Context
+	at    log.Position
+	now   int64
+	write recordWriter
+	// failed is the first error of the transaction.
+	failed error
 }
 
-// Difference prepares the records of a rewrite. It fails when the publication's writer would.
-func (p *Publisher) Difference(ctx context.Context, r schemachange.Rewrite) (schemachange.Difference, error) {
+func (p *Publisher) newTransactionWriter(ctx context.Context, s schemachange.Succession) *transactionWriter {
+	w := &transactionWriter{ctx: ctx, at: p.o.Log.End(), now: time.Now().UnixMilli()}
+	w.write = func(p log.Partition, timestamp int64, key, value []byte, headers ...record.Header) {
+		if w.failed == nil {
+			w.failed = s.Write(p, timestamp, key, value, headers...)
+		}
+	}
+	return w
+}
+
+// send writes a change. The fault of a row fails the transaction, unless the publication skips such rows.
+func (w *transactionWriter) send(t *target, c feed.Change) error {
+	c.Position = w.at
+	_, err := t.send(w.ctx, w.write, &c, w.now, func(fault error) error {
+		if t.publication.Option("on_fault") == catalog.SkipOnFault {
+			return nil
+		}
+		return fault
+	})
+	if err != nil {
+		return fmt.Errorf("publication %q: %w", t.publication.Name, err)
+	}
+	return w.failed
+}
+
+// openTarget returns the target of a member of any catalog. It fails when the publication's writer would. The owner must be allowed to read
+// the committed relation authority.
+func (p *Publisher) openTarget(ctx context.Context, snap *catalog.Snapshot, m *catalog.Member, authority *catalog.Relation) (*target, error) {
 	term, err := p.leading()
 	if err != nil {
 		return nil, err
 	}
-	j := &job{Publisher: p, term: term, publication: r.Publication}
-	d := &difference{ctx: ctx, at: p.o.Log.End(), only: r.Only, write: r.Write, now: time.Now().UnixMilli()}
-	former := *r.Member
-	former.Relation = r.Old.ID
-	if d.old, err = j.newTarget(r.Before, &former); err != nil {
+	t, err := (&job{Publisher: p, term: term, publication: snap.PublicationByID(m.Publication)}).newTarget(snap, m)
+	if err != nil {
 		return nil, err
 	}
-	if d.new, err = j.newTarget(r.After, r.Member); err != nil {
+	t.authority = authority
+	if !m.Routes() {
+		_, err = t.destination(ctx, m.Topic)
+	}
+	return t, err
+}
+
+// Retract implements schemachange.Publisher.
+func (p *Publisher) Retract(ctx context.Context, s schemachange.Succession) error {
+	old, _ := s.Before.ByID(s.Former.Relation)
+	t, err := p.openTarget(ctx, s.Before, s.Former, old)
+	if err != nil {
+		return err
+	}
+	events, err := p.o.Bus.Subscribe(ctx, bus.Source{Relation: old.ID, Now: true, From: feed.Place{Snapshot: true}})
+	if err != nil {
+		return err
+	}
+	defer events.Close()
+	w := p.newTransactionWriter(ctx, s)
+	return eachOfSnapshot(ctx, events, func(c *feed.Change) error { return w.send(t, feed.Change{Op: feed.Delete, Before: c.After}) })
+}
+
+// difference writes the records for a new definition of a published table, and implements schemachange.Difference. The transaction
+// passes it each row before and after. A row whose record would be the same as before gets no record.
+type difference struct {
+	*transactionWriter
+	old, new *target
+	// only is schemachange.Succession.Only.
+	only             bool
+	oldRows, newRows *jsonEncoder
+	a, b             []byte
+}
+
+// Difference implements schemachange.Publisher.
+func (p *Publisher) Difference(ctx context.Context, s schemachange.Succession) (_ schemachange.Difference, err error) {
+	d := &difference{transactionWriter: p.newTransactionWriter(ctx, s), only: s.Only}
+	old, _ := s.Before.ByID(s.Former.Relation)
+	if d.old, err = p.openTarget(ctx, s.Before, s.Former, old); err != nil {
+		return nil, err
+	}
+	// The new relation is not committed, so the caller has checked the privileges on it.
+	if d.new, err = p.openTarget(ctx, s.After, s.Next, old); err != nil {
 		return nil, err
 	}
 	d.new.former = d.old
-	d.new.authority = r.Old // The new table is not committed, so its caller has checked the privileges on it.
-	for _, t := range []*target{d.old, d.new} {
-		if !r.Member.Routes() {
-			if _, err := t.destination(ctx, r.Member.Topic); err != nil {
-				return nil, err
-			}
-		}
-	}
 	d.oldRows, d.newRows = newJSON(d.old.keySchema, d.old.valueSchema), newJSON(d.new.keySchema, d.new.valueSchema)
 	return d, nil
 }
@@ -80,16 +135,6 @@ func (d *difference) compare(before, after row.Row) (replaces, same bool, err er
 	}
 	same = bytes.Equal(d.a, d.b)
 	return same || !separate, same, nil
-}
-
-// send writes a change. The fault of a row fails the rewrite, unless the publication skips such rows.
-func (d *difference) send(t *target, c feed.Change) error {
-	c.Position = d.at
-	err := t.write(d.ctx, d.write, &c, d.now)
-	if isRowFault(err) && t.publication.Option("on_fault") == catalog.SkipOnFault || err == nil {
-		return nil
-	}
-	return fmt.Errorf("publication %q: %w", t.publication.Name, err)
 }
 
 func (d *difference) Retract(before, after row.Row) error {

@@ -41,13 +41,6 @@ func TestRewritesSendTheDifference(t *testing.T) {
 	}
 }
 
-func TestRewriteWhileDisabledSendsAllRows(t *testing.T) {
-	c := nodetest.Start(t).Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', enabled = false)",
-		"INSERT INTO t VALUES (1)", "ALTER TABLE t ALTER id TYPE bigint", "ALTER PUBLICATION p SET (enabled)")
-	nodetest.Eventually(t, c, records("out"), `1|{"id":1}`)
-}
-
 func TestDeadLettersAreReplayed(t *testing.T) {
 	e := newEndpoint(t)
 	config := node.Config{WebhookHosts: []string{e.Listener.Addr().String()}}

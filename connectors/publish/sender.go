@@ -138,11 +138,15 @@ func (j *job) send(ctx context.Context) error {
 	}
 }
 
+func isForWebhook(r record.Record, pub *catalog.Publication) bool {
+	id := webhookID(pub)
+	return slices.ContainsFunc(r.Headers, func(h record.Header) bool { return string(h.Key) == webhookHeader && bytes.Equal(h.Value, id) })
+}
+
 // catchUp sends the records that the topic has.
 func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
-	id, next := webhookID(s.publication), s.progress.Offset
+	next := s.progress.Offset
 	_, compacted := topic.Cleanup()
-	ours := func(h record.Header) bool { return string(h.Key) == webhookHeader && bytes.Equal(h.Value, id) }
 	end, err := readRecords(ctx, s.o.Log, topic.ID, next, func(r record.Record) error {
 		if r.Offset > next && !compacted {
 			if b, err := s.o.Log.Bounds(log.Partition{Topic: topic.ID}); err == nil && b.Start > next {
@@ -150,7 +154,7 @@ func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
 			}
 		}
 		next = r.Offset + 1
-		if r.Value == nil || !slices.ContainsFunc(r.Headers, ours) {
+		if r.Value == nil || !isForWebhook(r, s.publication) {
 			return nil
 		}
 		at, _ := delta.ParsePosition(string(r.Headers[0].Value)) // see recordHeaders

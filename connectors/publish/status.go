@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 	"time"
 
+	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
@@ -18,6 +20,9 @@ import (
 
 // drainWithin is how long a statement that ends a relation waits for its publications. It holds the catalog's lock meanwhile.
 const drainWithin = 30 * time.Second
+
+// lookWithin is how long the statement then looks for unsent changes, for which a view may have to catch up.
+const lookWithin = 5 * time.Second
 
 // Status reports what a publication is doing.
 func (p *Publisher) Status(pub *catalog.Publication) pgcatalog.PublicationStatus {
@@ -139,9 +144,47 @@ func (p *Publisher) timeOf(at log.Position) time.Time {
 	return time.Now()
 }
 
+// HasPlace implements schemachange.Publisher.
+func (p *Publisher) HasPlace(m *catalog.Member) bool {
+	p.follow()
+	stored := p.ledger.get(m.ID)
+	return stored.Version != 0 && !stored.Place.Snapshot
+}
+
 // Drain waits until a published relation's topic or Iceberg table has all that is committed, and reports whether it has. It gives up on a
 // publication that is disabled, fails or takes too long.
 func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
+	return p.awaitWritten(ctx, m) || p.owesNothing(ctx, m)
+}
+
+// owesNothing reports whether a member has no change to send after its stored place.
+func (p *Publisher) owesNothing(ctx context.Context, m *catalog.Member) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	defer cancel()
+	p.follow()
+	pub, stored := p.o.Catalog.Current().PublicationByID(m.Publication), p.ledger.of(m)
+	if pub == nil || m.Reconciles && stored.Version == 0 {
+		return false
+	}
+	events, err := p.o.Bus.Subscribe(ctx, bus.Source{Relation: m.Relation, From: stored.Place})
+	if err != nil {
+		return false
+	}
+	defer events.Close()
+	for wanted := wantedOps(pub); ctx.Err() == nil; {
+		batch, err := events.Next()
+		if err != nil || slices.ContainsFunc(batch, func(e bus.Event) bool { return wanted[e.Op] }) {
+			return false
+		}
+		if len(batch) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitWritten waits a limited time until the publication of a member has written all that is committed, and reports whether it has.
+func (p *Publisher) awaitWritten(ctx context.Context, m *catalog.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, drainWithin)
 	defer cancel()
 	pub := p.o.Catalog.Current().PublicationByID(m.Publication)

@@ -336,11 +336,15 @@ func (t *target) send(ctx context.Context, add recordWriter, c *feed.Change, now
 			return 0, faulty(err)
 		}
 		for i := 0; i < len(rows) && err == nil; i++ {
-			err = write(&feed.Change{Op: c.Op, After: rows[i], Position: c.Position}, 1)
+			one := feed.Change{Op: c.Op, After: rows[i], Position: c.Position}
+			if c.Op == feed.Delete {
+				one.Before, one.After = rows[i], nil
+			}
+			err = write(&one, 1)
 		}
 		return sent, err
 	}
-	if c.Op == feed.Update && t.wanted[feed.Delete] {
+	if c.Op == feed.Update && t.wanted[feed.Delete] && t.former == nil { // A difference has compared the addresses.
 		same, err := sameAddress(ctx, t, c.Before, t, c.After)
 		if err == nil && !same { // The row moves, and only one of its two records may take the old row back.
 			err = write(&feed.Change{Op: feed.Delete, Before: c.Before, Position: c.Position}, 0)
@@ -432,13 +436,19 @@ func (t *target) timestampOf(c *feed.Change, d *destination, now int64) (int64, 
 
 // headersOf returns the headers of a change's record, which last until the next call.
 func (t *target) headersOf(c *feed.Change) (_ []record.Header, err error) {
-	if c.Position != t.at {
-		t.at, t.own[0].Value = c.Position, []byte(c.Position.String())
-	}
+	own := t.ownHeaders(c.Position)
 	if t.records.Headers < 0 {
-		return t.own, nil
+		return own, nil
 	}
 	v, column := t.valueOf(c.Row(), t.records.Headers)
-	t.headers, err = ingest.AppendHeaders(append(t.headers[:0], t.own...), column.Name, v)
+	t.headers, err = ingest.AppendHeaders(append(t.headers[:0], own...), column.Name, v)
 	return t.headers, err
+}
+
+// ownHeaders returns the headers that the server adds to the records of a Position. They last until the next call.
+func (t *target) ownHeaders(at log.Position) []record.Header {
+	if at != t.at {
+		t.at, t.own[0].Value = at, []byte(at.String())
+	}
+	return t.own
 }

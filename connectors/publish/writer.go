@@ -62,6 +62,15 @@ func (j *job) newWriter(ctx context.Context) (*writer, error) {
 		if err != nil {
 			return nil, err
 		}
+		if m.Reconciles && j.ledger.get(m.ID).Version == 0 {
+			err := j.reconcileTopic(ctx, m, key)
+			key.Close()
+			if rel, ok := j.o.Catalog.Current().ByID(m.Relation); err != nil && ok {
+				return nil, fmt.Errorf("%s: %w", rel.Name, err)
+			} else if err != nil {
+				return nil, err
+			}
+		}
 		sources[i] = bus.Source{Relation: m.Relation, From: j.ledger.of(m).Place, Key: key}
 	}
 	events, err := j.o.Bus.Subscribe(ctx, sources...)

@@ -45,8 +45,10 @@ type pending struct {
 	requeried []delta.RelationID
 	// heldRows has a function for each relation whose rows the transaction keeps from expiring, which lets them expire again.
 	heldRows map[delta.RelationID]func()
-	// drained has the members of publications that had sent all that was committed when a statement dropped them.
-	drained map[delta.RelationID]bool
+	// debts has the members of publications that the transaction has dropped.
+	debts map[delta.RelationID]debt
+	// migrates is set once a user's statement has redefined a published relation. Erasures and upgrades leave the sent records alone.
+	migrates bool
 }
 
 // Changer returns the Changer of a new session.

@@ -205,7 +205,7 @@ func (d *definer) quiesce(view *catalog.Relation, repeated bool) error {
 		if _, err := d.passSelection(m, view, nil); err != nil {
 			return err
 		}
-		if err := d.dropMembers(m); err != nil {
+		if err := d.dropMembers(forgiven, m); err != nil {
 			return err
 		}
 	}

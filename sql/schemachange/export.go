@@ -2,7 +2,6 @@ package schemachange
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"regexp"
 	"slices"
@@ -75,17 +74,13 @@ func (d *definer) aimExport(p *catalog.Publication, m *catalog.Member, r *catalo
 	return nil
 }
 
-// passExport ends the export of a relation. Its successor, unless nil, replaces the rows of the same Iceberg table.
-func (d *definer) passExport(ctx context.Context, p *catalog.Publication, m *catalog.Member, old, successor *catalog.Relation) error {
-	if successor == nil {
-		d.drain(ctx, p, m)
-		return d.dropMembers(m)
-	}
+// passExport lets the successor of a relation replace the rows of its Iceberg table.
+func (d *definer) passExport(p *catalog.Publication, m *catalog.Member, old, successor *catalog.Relation) error {
 	if old.OnlyAdds() && old.Expires() {
 		return errs.SQL(codes.DependentObjectsStillExist, "cannot rewrite stream %q because Iceberg table %s may have rows that have expired here", old.Name, m.Table).
 			WithHint("Drop it from publication %q first, and export it to another namespace afterwards.", p.Name)
 	}
-	if err := d.dropMembers(m); err != nil {
+	if err := d.dropMembers(forgiven, m); err != nil {
 		return err
 	}
 	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: successor.ID, Table: m.Table, Origin: m.Origin, Copy: true}

@@ -1,116 +1,182 @@
 package schemachange
 
 import (
-	"context"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A member is one relation of a publication. It ends with the commit that drops it, and a new member that does not copy the existing rows
-// begins there. The statement that drops a member waits for it to send its changes (drain). Other sessions and producers write until the
-// commit, so that wait does not cover all changes, and the commit deals with the rest (endMembers).
+// begins there. The statement that drops a member waits for it to send its changes. Other sessions and producers write until the commit, so
+// that wait does not cover all changes, and the commit deals with the rest (endMembers).
 
-// drain waits until members of one publication, which are about to be dropped, have sent what is committed. It reports whether they have.
-func (d *definer) drain(ctx context.Context, p *catalog.Publication, members ...*catalog.Member) bool {
-	sending := slices.DeleteFunc(slices.Clone(members), func(m *catalog.Member) bool { return m.Topic+m.Table == "" || m.Since.IsZero() })
-	if len(sending) == 0 {
-		return false
-	}
-	if !d.s.db.o.Publisher.Drain(ctx, sending[0]) { // The members of a publication advance together.
-		if slices.ContainsFunc(sending, d.mayHaveChanges) {
-			d.s.warnOfUnsent(p)
-		}
-		return false
-	}
-	if d.s.drained == nil {
-		d.s.drained = map[delta.RelationID]bool{}
-	}
-	for _, m := range sending {
-		d.s.drained[m.ID] = true
-	}
-	return true
-}
+// debt says what the commit must do about the unsent changes of a member that the transaction has dropped.
+type debt int
 
-// mayHaveChanges is false for a member whose relation is an append-only view that has never had a row.
-func (d *definer) mayHaveChanges(m *catalog.Member) bool {
-	rel, ok := d.s.db.o.Catalog.Current().ByID(m.Relation)
-	return !ok || rel.Kind != catalog.MaterializedView || !rel.AppendOnly || d.hasEmitted(rel)
-}
+const (
+	// forgiven changes need not be sent: the user has removed a member that could not send them, or its successor makes up for them.
+	forgiven debt = iota
+	// wanted changes are sent if the publication can, as when the user removes a relation from it.
+	wanted
+	// owed changes are sent, or the transaction fails.
+	owed
+)
 
-func (s *Changer) warnOfUnsent(p *catalog.Publication) {
-	s.warn(codes.Warning, "publication %q is behind: the changes that it has not sent are lost for the relations that this statement affects", p.Name)
-}
+func isSending(m *catalog.Member) bool { return m.Topic+m.Table != "" && !m.Since.IsZero() }
 
-// endMembers accounts for the changes that others have committed since the transaction drained the members that it drops. A successor that
-// can read on from a member's place takes over its id, and with that its progress. Any other member is drained once more.
-func (s *Changer) endMembers(ctx context.Context) error {
-	d, committed := &definer{s: s, ctx: ctx}, s.db.o.Catalog.Current()
-	var ending []*catalog.Member // one of each publication
-	for _, old := range committed.Members(func(m *catalog.Member) bool { return s.drained[m.ID] && s.snapshot().MemberByID(m.ID) == nil }) {
-		if next := s.findSuccessor(committed, old); next != nil {
-			heir := *next
-			heir.ID = old.ID
-			if err := d.add(&catalog.Record{ID: next.ID, Member: next, Dropped: true}, &catalog.Record{ID: heir.ID, Member: &heir}); err != nil {
+// dropMembers drops members, after they have sent what their debt demands.
+func (d *definer) dropMembers(due debt, members ...*catalog.Member) error {
+	if d.s.debts == nil {
+		d.s.debts = map[delta.RelationID]debt{}
+	}
+	for _, m := range members {
+		if due != forgiven {
+			if err := d.drain(m); err != nil && due == owed {
 				return err
+			} else if err != nil {
+				due = forgiven
 			}
-			continue
 		}
-		if err := d.freezeHandedOver(committed, old); err != nil {
+		d.s.debts[m.ID] = due
+		if err := d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}); err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(ending, func(m *catalog.Member) bool { return m.Publication == old.Publication }) {
-			ending = append(ending, old)
-		}
 	}
-	for _, m := range ending {
-		if !s.db.o.Publisher.Drain(ctx, m) {
-			s.warnOfUnsent(committed.PublicationByID(m.Publication))
-		}
-	}
-	return ctx.Err()
+	return d.ctx.Err()
 }
 
-// findUncopied returns the members that the transaction adds, and that would send only the changes after its commit.
-func (s *Changer) findUncopied(committed *catalog.Snapshot) []*catalog.Member {
-	return s.snapshot().Members(func(m *catalog.Member) bool {
-		return m.Topic != "" && !m.Copy && m.Continues == 0 && committed.MemberByID(m.ID) == nil
-	})
-}
-
-// findSuccessor returns the new member that can read on from the stored place of a dropped one, or nil. That place may lie before rows that
-// an export has written, and before operations that the publication has left out.
-func (s *Changer) findSuccessor(committed *catalog.Snapshot, old *catalog.Member) *catalog.Member {
-	was, is := committed.PublicationByID(old.Publication), s.snapshot().PublicationByID(old.Publication)
-	if old.Topic == "" || is == nil || is.Option("publish") != was.Option("publish") {
+// drain waits until a member has sent all that is committed, and fails with 55000 if it cannot.
+func (d *definer) drain(m *catalog.Member) error {
+	if !isSending(m) || d.s.db.o.Publisher.Drain(d.ctx, m) {
 		return nil
 	}
-	for _, m := range s.findUncopied(committed) {
-		if m.Publication == old.Publication && m.Relation == old.Relation && m.View == old.View {
+	if err := d.ctx.Err(); err != nil {
+		return err
+	}
+	committed := d.s.db.o.Catalog.Current()
+	p := committed.PublicationByID(m.Publication)
+	rel, _ := committed.ByID(m.Published())
+	source, _ := committed.ByID(m.Relation)
+	if source.Kind == catalog.MaterializedView && source.AppendOnly && !d.hasEmitted(source) {
+		return nil
+	}
+	discard := "drop the relation from the publication"
+	if p.AllTables {
+		discard = "drop the publication"
+	}
+	return errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q has yet to send changes of %q", p.Name, rel.Name).
+		WithDetail("It is disabled, failing or far behind: see miracledb_publications.").
+		WithHint("Let it catch up first. To discard those changes, %s.", discard)
+}
+
+// freezeSources keeps the relation of a committed member from changing until the commit.
+func (d *definer) freezeSources(m *catalog.Member) error {
+	committed := d.s.db.o.Catalog.Current()
+	rel, _ := committed.ByID(m.Relation)
+	for _, source := range committed.WithSources(rel) {
+		if !hasRecords(source) {
+			continue
+		}
+		if err := d.freeze(source.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// drainForGood is drain, after which the member gets no more changes.
+func (d *definer) drainForGood(m *catalog.Member) error {
+	if err := d.freezeSources(m); err != nil {
+		return err
+	}
+	return d.drain(m)
+}
+
+// listEnded returns the members that were sending, and that the transaction has dropped.
+func (s *Changer) listEnded() []*catalog.Member {
+	return s.db.o.Catalog.Current().Members(func(m *catalog.Member) bool { return isSending(m) && s.snapshot().MemberByID(m.ID) == nil })
+}
+
+// listBegun returns the members that the transaction has added, and that write to topics.
+func (s *Changer) listBegun() []*catalog.Member {
+	committed := s.db.o.Catalog.Current()
+	return s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" && committed.MemberByID(m.ID) == nil })
+}
+
+// passPlaces gives the id of a dropped member, and with that its progress and its unsent changes, to a new one that can read on from there.
+func (d *definer) passPlaces() error {
+	for _, old := range d.s.listEnded() {
+		if next := d.s.findHeir(old); next != nil {
+			if err := d.passPlace(old, next); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (d *definer) passPlace(old, next *catalog.Member) error {
+	heir := *next
+	heir.ID, heir.Copy = old.ID, false
+	return d.add(&catalog.Record{ID: next.ID, Member: next, Dropped: true}, &catalog.Record{ID: heir.ID, Member: &heir})
+}
+
+// findHeir returns the new member that can read on from the stored place of a dropped one, or nil. That place may lie before rows that
+// an export has written, and before operations that the publication has left out.
+func (s *Changer) findHeir(old *catalog.Member) *catalog.Member {
+	was, is := s.db.o.Catalog.Current().PublicationByID(old.Publication), s.snapshot().PublicationByID(old.Publication)
+	if old.Topic == "" || is == nil || is.Option("publish") != was.Option("publish") || !s.db.o.Publisher.HasPlace(old) {
+		return nil
+	}
+	for _, m := range s.listBegun() {
+		hasItsNameBack := m.Continues == old.ID && m.Topic == old.Topic && m.Tag == old.Tag
+		if m.Publication == old.Publication && m.Relation == old.Relation && m.View == old.View && (!m.Copy || hasItsNameBack) {
 			return m
 		}
 	}
 	return nil
 }
 
-// freezeHandedOver holds back the writers of the tables and streams that both a dropped member and a new one without a copy read. Neither
-// would send a change between the last drain and the commit.
-func (d *definer) freezeHandedOver(committed *catalog.Snapshot, old *catalog.Member) error {
-	ended, _ := committed.ByID(old.Relation)
-	sources, snap := committed.WithSources(ended), d.s.snapshot()
-	for _, m := range d.s.findUncopied(committed) {
-		begun, _ := snap.ByID(m.Relation)
-		for _, source := range snap.WithSources(begun) {
-			if !hasRecords(source) || !slices.ContainsFunc(sources, func(r *catalog.Relation) bool { return r.ID == source.ID }) {
+// endMembers accounts for the changes that others have committed since the transaction has dropped some members.
+func (d *definer) endMembers() error {
+	for _, old := range d.s.listEnded() {
+		due := d.s.debts[old.ID]
+		for _, next := range d.s.listBegun() {
+			if next.Copy || !d.sharesSources(old, next) {
 				continue
 			}
-			if err := d.freeze(source.ID); err != nil {
+			if next.Publication == old.Publication && next.Published() == old.Published() {
+				due = owed
+			}
+			if due == forgiven {
+				continue
+			}
+			// Neither member would send a change between the last drain and the commit.
+			if err := d.freezeSources(old); err != nil {
 				return err
 			}
 		}
+		if due == forgiven {
+			continue
+		}
+		if err := d.drain(old); err != nil && due == owed {
+			return err
+		}
 	}
-	return nil
+	return d.ctx.Err()
+}
+
+// sharesSources reports whether a dropped member and a new one get changes from the same table or stream.
+func (d *definer) sharesSources(old, next *catalog.Member) bool {
+	committed, snap := d.s.db.o.Catalog.Current(), d.s.snapshot()
+	ended, _ := committed.ByID(old.Relation)
+	begun, _ := snap.ByID(next.Relation)
+	sources := committed.WithSources(ended)
+	return slices.ContainsFunc(snap.WithSources(begun), func(source *catalog.Relation) bool {
+		return hasRecords(source) && slices.ContainsFunc(sources, func(r *catalog.Relation) bool { return r.ID == source.ID })
+	})
 }

@@ -210,21 +210,44 @@ func findMembers(snap *catalog.Snapshot, rel *catalog.Relation) []*catalog.Membe
 
 // isReliedOn reports whether something would be lost or sent twice if a materialized view, and so the views that read it, were computed again.
 func (d *definer) isReliedOn(view *catalog.Relation) bool {
+	sendsChanges := !view.AppendOnly && len(findMembers(d.s.snapshot(), view)) > 0 // Its stored rows give the difference.
+	m, _ := d.findIrrevocableAbove(view)
+	return sendsChanges || m != nil || d.isHistoryAbove(view)
+}
+
+// findIrrevocableAbove returns a member that cannot take back the events of a view or of one that reads it, and that view. It returns nil if
+// there is none.
+func (d *definer) findIrrevocableAbove(view *catalog.Relation) (*catalog.Member, *catalog.Relation) {
+	for _, v := range d.s.snapshot().WithDependents(view) {
+		if m := d.findIrrevocable(v); m != nil && v.AppendOnly {
+			return m, v
+		}
+	}
+	return nil, nil
+}
+
+// isHistoryAbove reports whether a materialized view, or one that reads it, has rows that cannot be computed again.
+func (d *definer) isHistoryAbove(view *catalog.Relation) bool {
 	snap := d.s.snapshot()
 	programOf := d.programs(snap)
-	if len(findMembers(snap, view)) > 0 {
-		return true
-	}
-	needsItsRows := func(v *catalog.Relation) bool {
-		if v.AppendOnly && len(findMembers(snap, v)) > 0 { // Its publications would send the rows twice.
-			return true
+	return slices.ContainsFunc(snap.WithDependents(view), func(v *catalog.Relation) bool {
+		if v.Kind != catalog.MaterializedView {
+			return false
 		}
 		hasIrreplaceableState := ivm.Preserves(v, snap, programOf) != nil || d.merging(v, programOf) != nil
 		return hasIrreplaceableState || d.whySettled(v) != "" || d.findExpired(v) != nil
-	}
-	return slices.ContainsFunc(snap.WithDependents(view), func(v *catalog.Relation) bool {
-		return v.Kind == catalog.MaterializedView && needsItsRows(v)
 	})
+}
+
+// keepsOnlyForPublications refuses to keep the rows of a view's old query just because a publication cannot take them back, unless the
+// statement accepts that. A view that only gets a label which it has lacked has the same rows.
+func (d *definer) keepsOnlyForPublications(old *catalog.Relation) error {
+	m, sent := d.findIrrevocableAbove(old)
+	if m == nil || d.acceptsLoss(old) || d.untried || d.isHistoryAbove(old) {
+		return nil
+	}
+	return cannotCorrect(d.s.snapshot(), m, sent).
+		WithHint("%s To keep the old rows, and apply the new query to later events only, replace the materialized view WITH (discard_expired).", adviceToRepublish)
 }
 
 // extendsColumns reports whether rel stores the columns of old first, in the same way.
@@ -283,6 +306,9 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		sameID = true
 	}
 	if why := d.whySettled(old); why != "" || sameID && old.AppendOnly && d.hasEmitted(old) {
+		if err := d.keepsOnlyForPublications(old); err != nil {
+			return false, err
+		}
 		rel.KeptForReaders = why == "" && !old.Temporal && d.s.snapshot().FindExpiringInput(old) == nil
 		return sameID, d.keepRows(old, rel, cmp.Or(why, "rows are published, or have gone into views that cannot be computed again"), sameID)
 	}

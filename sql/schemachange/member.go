@@ -32,8 +32,7 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 			leaving = append(leaving, m)
 		}
 	}
-	d.drain(ctx, p, leaving...)
-	if err := d.dropMembers(leaving...); err != nil {
+	if err := d.dropMembers(wanted, leaving...); err != nil {
 		return err
 	}
 	for _, r := range relations {
@@ -46,10 +45,15 @@ func (d *definer) setMembers(ctx context.Context, p *catalog.Publication, relati
 		}
 	}
 	for _, m := range d.s.snapshot().MembersOf(p) {
+		check := d.openTopic
 		if kept[m.Published()] {
-			if err := d.checkMember(p, m); err != nil {
-				return err
-			}
+			check = d.checkMember
+		}
+		if err := check(p, m); err != nil {
+			return err
+		}
+		if !kept[m.Published()] {
+			d.warnOfOldTimes(p, m)
 		}
 	}
 	return ctx.Err()
@@ -72,28 +76,11 @@ func (d *definer) sendCommitted(ctx context.Context, members []*catalog.Member) 
 	}
 }
 
-func (d *definer) dropMembers(members ...*catalog.Member) error {
-	for _, m := range members {
-		if err := d.add(&catalog.Record{ID: m.ID, Member: m, Dropped: true}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// checkMember fails when a publication cannot send the changes of a member.
+// checkMember fails when a publication cannot send the changes of a member. Its key is left to the commit (checkKeys).
 func (d *definer) checkMember(p *catalog.Publication, m *catalog.Member) error {
-	plan, err := PlanRecords(d.s.snapshot(), p, m)
+	plan, err := planUnchecked(d.s.snapshot(), p, m)
 	if err != nil {
 		return err
-	}
-	compacted := m.Routes() && p.Is("compact")
-	if rel := d.topicRelation(m.Topic); m.Topic != "" && rel != nil {
-		_, compacted = (&log.Topic{Config: d.s.topicOf(rel).Config}).Cleanup()
-	}
-	if compacted && !plan.HasKey() && m.Since.IsZero() {
-		return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q needs a key to be published to the compacted topic %q", plan.Relation.Name, m.Topic).
-			WithHint("Name its columns with the option key.")
 	}
 	if err := d.s.checkPublishedSettings(plan); err != nil {
 		return err
@@ -105,7 +92,40 @@ func (d *definer) checkMember(p *catalog.Publication, m *catalog.Member) error {
 	return nil
 }
 
-// addMembers adds a relation and makes its topic. several says that the publication has other relations whose records must be told apart.
+// checkKeys fails if a member that the transaction has added or changed lacks the key that its records need. A table may get its key from
+// a later statement, so this waits for the commit.
+func (d *definer) checkKeys() error {
+	committed, snap := d.s.db.o.Catalog.Current(), d.s.snapshot()
+	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
+		p := snap.PublicationByID(m.Publication)
+		isAltered := snap.Version(p.ID) != committed.Version(p.ID)
+		isRedefined := d.s.migrates && Redefined(committed, snap, m.Published()) && worked(committed, m)
+		if !m.Since.IsZero() && !isAltered && !isRedefined {
+			continue
+		}
+		plan, err := planUnchecked(snap, p, m)
+		if err != nil { // It was failing before, or a statement would have been refused.
+			continue
+		}
+		isReplacedView := m.Continues != 0 && plan.Source.Kind == catalog.MaterializedView
+		if err := plan.checkKey(); err != nil && (isReplacedView || !m.Since.IsZero() && !isAltered) {
+			return cannotSend(p, plan.Relation, err)
+		} else if err != nil && (m.Since.IsZero() || worked(committed, m)) {
+			return err
+		}
+		compacted := m.Routes() && p.Is("compact")
+		if rel := d.topicRelation(m.Topic); rel != nil {
+			_, compacted = (&log.Topic{Config: d.s.topicOf(rel).Config}).Cleanup()
+		}
+		if compacted && !plan.HasKey() && m.Since.IsZero() {
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "%q needs a key to be published to the compacted topic %q", plan.Relation.Name, m.Topic).
+				WithHint("Name its columns with the option key.")
+		}
+	}
+	return nil
+}
+
+// addMembers adds a relation. several says that the publication has other relations whose records must be told apart.
 func (d *definer) addMembers(p *catalog.Publication, r *catalog.Relation, copyData, several bool) error {
 	m := catalog.Member{Publication: p.ID, Relation: r.ID, Copy: copyData}
 	sources := []*catalog.Relation{r}
@@ -129,22 +149,34 @@ func (d *definer) addMembers(p *catalog.Publication, r *catalog.Relation, copyDa
 		}
 		return d.add(&catalog.Record{ID: m.ID, Member: &m})
 	}
-	if pattern := p.Option("topic"); pattern != "" {
-		m.Topic = strings.NewReplacer("{schema}", TopicName("public", r.Schema), "{table}", TopicName("public", r.Name)).Replace(pattern)
-		isOneTopicForAll := (several || p.AllTables) && !strings.Contains(pattern, "{table}")
-		if d.sharesTopic(p, &m, r) || isOneTopicForAll {
-			if p.Option("format") != "debezium" {
-				return errs.SQL(codes.InvalidParameterValue, "several relations in topic %q need format = 'debezium'", m.Topic).
-					WithHint("Or give each relation a topic: topic = 'name.{schema}.{table}'.")
-			}
-			m.Tag = r.Schema + "." + r.Name
-		}
+	if err := d.aim(p, &m, r, several); err != nil {
+		return err
 	}
 	for _, source := range sources {
 		if err := d.addMember(p, m, source); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// topicOfRelation returns Member.Topic for a relation's present name.
+func topicOfRelation(p *catalog.Publication, r *catalog.Relation) string {
+	return strings.NewReplacer("{schema}", TopicName("public", r.Schema), "{table}", TopicName("public", r.Name)).Replace(p.Option("topic"))
+}
+
+// aim gives a new member the topic and the tag that follow from its relation's name.
+func (d *definer) aim(p *catalog.Publication, m *catalog.Member, r *catalog.Relation, several bool) error {
+	m.Topic, m.Tag = topicOfRelation(p, r), ""
+	isOneTopicForAll := (several || p.AllTables) && !strings.Contains(p.Option("topic"), "{table}")
+	if m.Topic == "" || !d.sharesTopic(p, m, r) && !isOneTopicForAll {
+		return nil
+	}
+	if p.Option("format") != "debezium" {
+		return errs.SQL(codes.InvalidParameterValue, "several relations in topic %q need format = 'debezium'", m.Topic).
+			WithHint("Or give each relation a topic: topic = 'name.{schema}.{table}'.")
+	}
+	m.Tag = r.Schema + "." + r.Name
 	return nil
 }
 
@@ -160,36 +192,45 @@ func (d *definer) sharesTopic(p *catalog.Publication, m *catalog.Member, r *cata
 	})) > 0
 }
 
-// addMember adds a member like m for a source.
+// addMember adds a member like m for a source. Its topic may be made as late as the commit, because the relation may get another name first.
 func (d *definer) addMember(p *catalog.Publication, m catalog.Member, source *catalog.Relation) error {
 	m.ID, m.Relation, m.Since = d.id(), source.ID, log.Position{}
-	if m.Routes() {
-		if err := d.checkTopicName(strings.Replace(m.Topic, catalog.TopicPlaceholder, "x", 1)); err != nil {
-			return err
-		}
-	} else if m.Topic != "" {
-		plan, err := PlanRecords(d.s.snapshot(), p, &m)
-		if err != nil {
-			return err
-		}
-		if err := checkLoop(d.s.snapshot(), &m); err != nil {
-			return err
-		}
-		t, err := d.targetTopic(p, wantedTopic(p, m.Topic, plan))
-		if err != nil {
-			return err
-		}
-		raw := d.topicRelation(m.Topic)
-		copiesOldTimes := m.Copy && plan.datesRecords()
-		copiesToExistingTopic := copiesOldTimes && raw.Kind == catalog.Raw && !raw.Since.IsZero()
-		if copiesToExistingTopic && t.Config[retentionMS] != "-1" {
-			d.s.warn(codes.Warning, "the records of %q have the time of their rows, so the retention of topic %q may remove old rows at once", plan.Relation.Name, m.Topic)
-		}
-	}
 	if err := d.checkMember(p, &m); err != nil {
 		return err
 	}
+	if m.Topic != "" && !m.Routes() {
+		if err := checkLoop(d.s.snapshot(), &m); err != nil {
+			return err
+		}
+	}
 	return d.add(&catalog.Record{ID: m.ID, Member: &m})
+}
+
+// openTopic fails unless a new member may write to its topic, and makes the topic if it is missing.
+func (d *definer) openTopic(p *catalog.Publication, m *catalog.Member) error {
+	switch {
+	case m.Topic == "":
+		return nil
+	case m.Routes():
+		return d.checkTopicName(strings.Replace(m.Topic, catalog.TopicPlaceholder, "x", 1))
+	}
+	plan, err := planUnchecked(d.s.snapshot(), p, m)
+	if err == nil {
+		_, err = d.targetTopic(p, wantedTopic(p, m.Topic, plan))
+	}
+	return err
+}
+
+// warnOfOldTimes warns if a new member copies records with the time of their rows into an existing topic with a retention.
+func (d *definer) warnOfOldTimes(p *catalog.Publication, m *catalog.Member) {
+	if m.Topic == "" || m.Routes() || !m.Copy {
+		return
+	}
+	plan, err := planUnchecked(d.s.snapshot(), p, m)
+	raw := d.topicRelation(m.Topic)
+	if err == nil && plan.datesRecords() && raw.Kind == catalog.Raw && !raw.Since.IsZero() && d.s.topicOf(raw).Config[retentionMS] != "-1" {
+		d.s.warn(codes.Warning, "the records of %q have the time of their rows, so the retention of topic %q may remove old rows at once", plan.Relation.Name, m.Topic)
+	}
 }
 
 // checkLoop fails when a member's changes would come back to it.
@@ -356,14 +397,9 @@ func (d *definer) joinPublications(r *catalog.Relation) error {
 	return nil
 }
 
-// leavePublications removes a relation that is dropped or replaced from its publications, after they have had time to send its changes. A
-// successor, unless it is nil, takes its place and is sent whole. The caller has locked the relation.
+// leavePublications removes a relation that is dropped or replaced from its publications. A successor, unless it is nil, takes its place. The
+// caller has locked the relation.
 func (d *definer) leavePublications(ctx context.Context, old, successor *catalog.Relation) error {
-	return d.passPublications(ctx, old, successor, false)
-}
-
-// passPublications is leavePublications. rewritten says that the transaction has all rows of the successor, so that only those are sent which differ.
-func (d *definer) passPublications(ctx context.Context, old, successor *catalog.Relation, rewritten bool) error {
 	snap := d.s.snapshot()
 	if p := snap.PublicationInto(old.TopicName); old.TopicName != "" && p != nil {
 		keepsTopic, err := d.keepsTopic(ctx, old)
@@ -377,28 +413,17 @@ func (d *definer) passPublications(ctx context.Context, old, successor *catalog.
 	}
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Relation == old.ID || m.View == old.ID }) {
 		p, err := d.passSelection(m, old, successor)
-		if err != nil {
-			return err
-		}
-		if m.Table != "" {
-			if err := d.passExport(ctx, p, m, old, successor); err != nil {
-				return err
-			}
-			continue
-		}
-		// continues is the committed table whose rows are all in the topic, or 0. The commit then sends only the difference.
-		var continues delta.RelationID
-		if drained := d.drain(ctx, p, m); rewritten && drained {
-			continues = old.ID
-		} else if rewritten && m.Since.IsZero() {
-			continues = m.Continues
-		}
-		if m.Topic != "" && continues == 0 && d.s.session.Tx().Changed(old.ID) {
-			d.s.warn(codes.Warning, "publication %q does not send this transaction's earlier changes of %q, such as deletes: commit them first", p.Name, old.Name)
-		}
-		err = d.dropMembers(m)
-		if err == nil && successor != nil {
-			err = d.succeedMember(p, m, successor, continues)
+		switch {
+		case err != nil:
+		case successor == nil && isSending(m) && d.s.session.Tx().Changed(old.ID):
+			err = errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q has yet to send this transaction's changes of %q", p.Name, old.Name).
+				WithHint("Commit them first.")
+		case successor == nil:
+			err = d.dropMembers(owed, m)
+		case m.Table != "":
+			err = d.passExport(p, m, old, successor)
+		default:
+			err = d.succeedMember(p, m, successor)
 		}
 		if err != nil {
 			return err
@@ -430,25 +455,35 @@ func (d *definer) passSelection(m *catalog.Member, old, successor *catalog.Relat
 	return &next, d.add(&catalog.Record{ID: p.ID, Publication: &next})
 }
 
-// succeedMember gives a rewritten relation the topic of its former member.
-func (d *definer) succeedMember(p *catalog.Publication, m *catalog.Member, r *catalog.Relation, continues delta.RelationID) error {
-	next := &catalog.Member{ID: d.id(), Publication: p.ID, Relation: r.ID, View: m.View, Topic: m.Topic, Tag: m.Tag, Continues: continues,
-		Copy: r.Kind != catalog.Stream && continues == 0 && resends(p)}
+// succeedMember replaces a member by one that sends the relation r to the same topic. The commit decides how that begins (beginMember).
+func (d *definer) succeedMember(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
+	next := successorOf(m)
+	next.ID, next.Relation = d.id(), r.ID
+	if !m.Since.IsZero() {
+		next.Copy = r.Kind != catalog.Stream
+	}
+	// The changes of a view may be combined, so the difference from its new rows includes those that are unsent.
+	due := forgiven
+	if r.Kind != catalog.MaterializedView {
+		due = owed
+	}
+	if err := d.dropMembers(due, m); err != nil {
+		return err
+	}
 	// A view is complete only at the end of the statement, where followPublications checks it.
 	if m.View == 0 && r.Kind != catalog.MaterializedView {
-		if err := d.checkMember(p, next); err != nil {
+		if err := d.checkMember(p, &next); err != nil {
 			return err
 		}
 	}
-	return d.add(&catalog.Record{ID: next.ID, Member: next})
+	return d.add(&catalog.Record{ID: next.ID, Member: &next})
 }
 
-// unpublished refuses to replace a published view by one with other columns or another key: nothing would delete its old rows from the topic.
-func unpublished(snap *catalog.Snapshot, view *catalog.Relation) error {
-	members := snap.Members(func(m *catalog.Member) bool { return m.Relation == view.ID })
-	if len(members) == 0 {
-		return nil
+// successorOf returns a member that continues m, without an id.
+func successorOf(m *catalog.Member) catalog.Member {
+	next := catalog.Member{Publication: m.Publication, Relation: m.Relation, View: m.View, Topic: m.Topic, Tag: m.Tag, Copy: m.Copy, Continues: m.Continues}
+	if !m.Since.IsZero() {
+		next.Continues = m.ID
 	}
-	return errs.SQL(codes.DependentObjectsStillExist, "cannot change the columns or key of %s %q because publication %q sends it", view.Kind, view.Name, snap.PublicationByID(members[0].Publication).Name).
-		WithHint("Drop it from the publication first, and add it again afterwards.")
+	return next
 }

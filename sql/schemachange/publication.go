@@ -26,8 +26,12 @@ type Publisher interface {
 	// Drain waits a limited time until a member, which is one relation of a publication, has sent all that is committed. It reports
 	// whether the member has.
 	Drain(ctx context.Context, m *catalog.Member) bool
-	// Difference prepares the records of a rewrite.
-	Difference(ctx context.Context, r Rewrite) (Difference, error)
+	// HasPlace reports whether a member has finished its copy and stored its progress.
+	HasPlace(m *catalog.Member) bool
+	// Difference prepares the records of a Succession of tables.
+	Difference(ctx context.Context, s Succession) (Difference, error)
+	// Retract writes a delete for each committed row of a Succession's former member.
+	Retract(ctx context.Context, s Succession) error
 }
 
 // ownPublication finds a publication that the session may change.
@@ -255,7 +259,7 @@ func (s *Changer) dropPublications(ctx context.Context, st *plan.DropPublication
 
 func (d *definer) dropPublications(list ...*catalog.Publication) error {
 	for _, p := range list {
-		if err := d.dropMembers(d.s.snapshot().MembersOf(p)...); err != nil {
+		if err := d.dropMembers(forgiven, d.s.snapshot().MembersOf(p)...); err != nil {
 			return err
 		}
 		if err := d.add(&catalog.Record{ID: p.ID, Publication: p, Dropped: true}); err != nil {

@@ -186,51 +186,6 @@ func notImmutable(q plan.Node) (reason string) {
 	return reason
 }
 
-// followPublications ends a statement that may have changed what a publication sends. It refuses the change if the publication could no longer
-// send its rows, and gives a replaced view a member for each stream that it reads now.
-func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapshot) error {
-	if s.overlay == nil || s.overlay == before {
-		return nil
-	}
-	d := &definer{s: s, ctx: ctx}
-	for _, p := range s.snapshot().Publications() {
-		for _, m := range s.snapshot().PublishedBy(p) {
-			if !Redefined(before, s.snapshot(), m.Published()) {
-				continue
-			}
-			s.warnOfRenamedKey(p, m, before)
-			if m.View == 0 && p.Selections[m.Relation] == nil && !p.NamesColumns() { // It sends the relation as it is.
-				continue
-			}
-			err := d.followMembers(ctx, p, m, before)
-			if err != nil && worked(before, m) { // A member that was failing already does not block the change.
-				r, _ := s.snapshot().ByID(m.Published())
-				return errs.SQL(codes.DependentObjectsStillExist, "cannot make this change because publication %q sends %s %q", p.Name, r.Kind.Word(), r.Name).
-					WithDetail("%v", err).WithHint("Change the publication first.")
-			}
-		}
-	}
-	return nil
-}
-
-// warnOfRenamedKey warns if the keys of a member's records are JSON objects, and a statement has renamed one of their fields.
-func (s *Changer) warnOfRenamedKey(p *catalog.Publication, m *catalog.Member, before *catalog.Snapshot) {
-	was, existed := before.ByID(m.Published())
-	if !existed || m.Topic == "" {
-		return
-	}
-	is, err := PlanRecords(s.snapshot(), p, m)
-	if err != nil || !is.Retracts() {
-		return
-	}
-	hasKeyObjects := p.Option("format") == "debezium" || p.Option("format") == "json" && len(is.Key) > 1
-	isRenamed := func(i int) bool { return i < len(was.Columns) && was.Columns[i].Name != is.Relation.Columns[i].Name }
-	if hasKeyObjects && slices.ContainsFunc(is.Key, isRenamed) {
-		s.warn(codes.Warning, "the keys of %q in topic %q keep the old column name, so later records do not replace them: give publication %q a new topic",
-			is.Relation.Name, m.Topic, p.Name)
-	}
-}
-
 // CheckNamedColumns comes before the commit of a transaction. It fails if a name in the options of a publication passes to another column,
 // unless the transaction has altered that publication too. The options keep the name that a column had when they were set.
 func (s *Changer) CheckNamedColumns() error {
@@ -245,7 +200,7 @@ func (s *Changer) CheckNamedColumns() error {
 		for _, m := range snap.PublishedBy(p) {
 			is, _ := snap.ByID(m.Published())
 			was, existed := committed.ByID(s.committedID(is))
-			if !existed {
+			if !existed || is.Kind == catalog.MaterializedView && is.ID != was.ID { // A replacement finds its columns by their names.
 				continue
 			}
 			if err := checkSameColumns(p, was, is); err != nil {
@@ -320,15 +275,14 @@ func (d *definer) followMembers(ctx context.Context, p *catalog.Publication, fir
 		if i := slices.IndexFunc(sources, func(r *catalog.Relation) bool { return r.ID == m.Relation }); i >= 0 {
 			sources, err = slices.Delete(sources, i, i+1), d.checkMember(p, m)
 		} else {
-			d.drain(ctx, p, m)
-			err = d.dropMembers(m)
+			err = d.dropMembers(owed, m)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	like := *first
-	like.Copy = false // like the other streams, a new one is read by the new query from now on
+	like := successorOf(first)
+	like.Copy, like.Continues = false, 0 // like the other streams, a new one is read by the new query from now on
 	for _, source := range sources {
 		if err := d.addMember(p, like, source); err != nil {
 			return err

@@ -78,7 +78,16 @@ func (r *Records) Retracts() bool {
 }
 
 // PlanRecords resolves the options, the row filter and the column list of a member against a catalog.
-func PlanRecords(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Member) (_ *Records, err error) {
+func PlanRecords(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Member) (*Records, error) {
+	r, err := planUnchecked(snap, p, m)
+	if err != nil {
+		return nil, err
+	}
+	return r, r.checkKey()
+}
+
+// planUnchecked is PlanRecords for a relation that may still lack its key.
+func planUnchecked(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Member) (_ *Records, err error) {
 	r := &Records{Publication: p, Member: m, InputTime: -1}
 	r.Source, _ = snap.ByID(m.Relation)
 	if r.Relation, _ = snap.ByID(m.Published()); r.Source == nil || r.Relation == nil {
@@ -102,7 +111,7 @@ func PlanRecords(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Memb
 	if p.Semantics >= catalog.StreamSemantics && r.Source.OnlyAdds() {
 		r.inherit()
 	}
-	return r, r.checkKey()
+	return r, nil
 }
 
 // column finds a column that an option names. A renamed column is found by its former name too.
@@ -222,6 +231,9 @@ func (r *Records) inherit() {
 func (r *Records) reliesOnKey() bool {
 	return r.Publication.Option("topic") != "" && r.Publication.Option("format") != "debezium" && r.Retracts()
 }
+
+// HasUniqueKey reports whether a record replaces the earlier records of its key.
+func (r *Records) HasUniqueKey() bool { return len(r.Key) > 0 && (r.Retracts() || r.includesOwnKey()) }
 
 // includesOwnKey reports whether the records' key has all columns of the relation's key.
 func (r *Records) includesOwnKey() bool {

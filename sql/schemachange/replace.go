@@ -80,9 +80,8 @@ func (d *definer) replace(ctx context.Context, old, rel *catalog.Relation) error
 // succeedView ends a materialized view, and gives rel a new id under which the view's readers read it.
 func (d *definer) succeedView(old, rel *catalog.Relation) error {
 	snap := d.s.snapshot()
-	resent := d.replaced == old.ID && canResend(snap, old, rel)
-	if err := unpublished(snap, old); err != nil && !resent {
-		return err
+	if m := d.findIrrevocable(old); m != nil {
+		return cannotCorrect(snap, m, old)
 	}
 	if err := d.keepsExpired(old); err != nil {
 		return err
@@ -96,11 +95,8 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 		rel.Expired = old.Horizon(d.s.db.o.Clock.Now())
 	}
 	d.renumberIndexes(rel)
-	if len(findMembers(snap, old)) > 0 {
-		d.s.warn(codes.Warning, "the publications of %q send all its rows again, but no delete for a row that only the old query gave", old.Name)
-		if err := d.leavePublications(d.ctx, old, rel); err != nil {
-			return err
-		}
+	if err := d.leavePublications(d.ctx, old, rel); err != nil {
+		return err
 	}
 	if err := d.add(&catalog.Record{ID: old.ID, Dropped: true}); err != nil {
 		return err
@@ -114,20 +110,6 @@ func (d *definer) succeedView(old, rel *catalog.Relation) error {
 		}
 	}
 	return nil
-}
-
-// canResend reports whether the publications of the view old can send all rows of rel in the place of the old ones. They can if they send
-// updates under the same key.
-func canResend(snap *catalog.Snapshot, old, rel *catalog.Relation) bool {
-	if old.AppendOnly || old.Final {
-		return false
-	}
-	keepsKey := old.HasVisibleKey() && slices.Equal(old.Key, rel.Key)
-	if !keepsKey || !staysInItsShards(old, rel) {
-		return false
-	}
-	omitsUpdates := func(m *catalog.Member) bool { return !snap.PublicationByID(m.Publication).Publishes("update") }
-	return !slices.ContainsFunc(findMembers(snap, old), omitsUpdates)
 }
 
 // holdsKey reports whether the key of a view stays unique for rows that are known to be unique in the columns key. key is nil if no such

@@ -141,16 +141,16 @@ func (d *definer) checkReprocessed(view *catalog.Relation, mayLose bool) error {
 	return d.losesHistory(view, lost).WithHint("To give those results up, call reprocess('%s', true), before this statement and in its transaction.", view.Name)
 }
 
-// keepsSent refuses to compute an append-only view again whose events a publication has sent.
+// keepsSent refuses to compute an append-only view again whose events a publication has sent and cannot take back.
 func (d *definer) keepsSent(view *catalog.Relation) error {
-	members := findSendingMembers(d.s.snapshot(), view)
-	if len(members) == 0 {
+	m := d.findIrrevocable(view)
+	if m == nil || !view.AppendOnly {
 		return nil
 	}
 	if err := d.holdEvents(view); err != nil || !d.hasEmitted(view) {
 		return err
 	}
-	return cannotCorrect(d.s.snapshot(), members[0], view)
+	return cannotCorrect(d.s.snapshot(), m, view)
 }
 
 // noteReprocessed exempts a view from the checks that protect its history.

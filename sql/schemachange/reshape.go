@@ -64,8 +64,10 @@ func (c reshaping) moved(columns []int) []int {
 // reshape is the end of replace for a materialized view whose columns do not begin with those of old.
 func (d *definer) reshape(old, rel *catalog.Relation) error {
 	c := newReshaping(old, rel)
-	if err := unpublished(d.s.snapshot(), old); err != nil { // A publication sends all columns of a view whose rows change.
-		return err
+	for _, m := range findMembers(d.s.snapshot(), old) {
+		if p := d.s.snapshot().PublicationByID(m.Publication); p.Selections[old.ID] != nil {
+			return cannotSend(p, old, errs.New(errs.Invalid, "its row filter and column list know the columns by their places"))
+		}
 	}
 	if err := d.keepsNoRows(old); err != nil {
 		return err

@@ -47,9 +47,6 @@ func (d *definer) timed(r *catalog.Record) error {
 			if err := d.holdEvents(old); err != nil {
 				return err
 			}
-			for _, m := range findMembers(snap, old) {
-				d.drain(d.ctx, snap.PublicationByID(m.Publication), m)
-			}
 		}
 	}
 	// Expired is the time up to which rows have been removed. It outlasts a change of the retention, so that they do not come back.

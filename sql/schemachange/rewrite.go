@@ -54,7 +54,7 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 	if err := s.session.Tx().Rewrite(old.ID, next.ID, func() error { return s.moveRows(ctx, old, next, compute) }); err != nil {
 		return err
 	}
-	if err := d.passPublications(ctx, old, next, old.Kind == catalog.Table); err != nil {
+	if err := d.leavePublications(ctx, old, next); err != nil {
 		return err
 	}
 	if err := d.succeed(old, next); err != nil {

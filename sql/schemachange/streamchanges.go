@@ -178,11 +178,6 @@ func (d *definer) keepsPublished(old, next *catalog.Relation, p *restate.Program
 	return nil
 }
 
-func cannotCorrect(snap *catalog.Snapshot, m *catalog.Member, rel *catalog.Relation) error {
-	return errs.SQL(codes.DependentObjectsStillExist, "publication %q cannot take back the events of %q that it has sent", snap.PublicationByID(m.Publication).Name, rel.Name).
-		WithHint("Drop it from the publication first. Add it again afterwards, with a new topic or with copy_data = false.")
-}
-
 // followColumns computes the views again that read a column of a stream whose values have changed. before is the catalog with the stream's
 // definition old. retypes says that their own columns may get other types.
 func (d *definer) followColumns(before *catalog.Snapshot, old *catalog.Relation, changed []bool, retypes bool) error {

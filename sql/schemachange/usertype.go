@@ -66,7 +66,6 @@ func (s *Changer) alterType(ctx context.Context, st *plan.AlterType) error {
 		return d.addAttributes(ctx, st.Old, &next)
 	}
 	if renamesLabel(st.Old, &next) {
-		s.warnOfPublishedLabels(st)
 		if err := d.respell(&next); err != nil {
 			return err
 		}
@@ -101,16 +100,6 @@ func (s *Changer) ChangesAdmission(defined []*catalog.Record) bool {
 // lockType waits for the open definitions that change a type or come to use it, and keeps further ones away.
 func (d *definer) lockType(t *catalog.UserType) error {
 	return d.take(definitionLocks{objectLock(t.ID): true, shapeLock(t.ID): true})
-}
-
-// warnOfPublishedLabels names the published relations that have an enum whose label is renamed.
-func (s *Changer) warnOfPublishedLabels(st *plan.AlterType) {
-	for _, m := range s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
-		rel, ok := s.snapshot().ByID(m.Relation)
-		if ok && slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return !c.Dropped && c.Type.UsesEnum(st.Old.OID()) }) {
-			s.warn(codes.Warning, "the records of %q in topic %q keep the old label, in their keys too", rel.Name, m.Topic)
-		}
-	}
 }
 
 // dropTypes drops types, with CASCADE the columns of them too.

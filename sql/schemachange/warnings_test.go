@@ -36,7 +36,7 @@ func connectWithWarnings(t *testing.T) (*pgx.Conn, func(statement string, want .
 	}
 }
 
-func TestOnlyAViewThatHadRowsWarnsOfUnsentChanges(t *testing.T) {
+func TestOnlyAViewThatHadRowsHasUnsentChanges(t *testing.T) {
 	c, expect := connectWithWarnings(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (a int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT 10 / a AS r FROM s",
 		"CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out')", "INSERT INTO s VALUES (0)")
@@ -44,24 +44,9 @@ func TestOnlyAViewThatHadRowsWarnsOfUnsentChanges(t *testing.T) {
 	expect("CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT 10 / greatest(a, 1) AS r FROM s")
 	nodetest.Eventually(t, c, "SELECT _value FROM out", `{"r":10}`)
 	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)", "INSERT INTO s VALUES (2)")
-	expect("DROP MATERIALIZED VIEW v", `loses "v"`, `publication "p" is behind`)
-}
-
-func TestRenamingAPublishedKeyWarns(t *testing.T) {
-	c, expect := connectWithWarnings(t)
-	nodetest.Exec(t, c, "CREATE TABLE pair (a int, b int, v int, PRIMARY KEY (a, b))", "CREATE TABLE single (a int PRIMARY KEY)",
-		"CREATE PUBLICATION p FOR TABLE pair, single WITH (topic = 'out_{table}', compact)")
-	expect("ALTER TABLE pair RENAME v TO w")
-	expect("ALTER TABLE single RENAME a TO b")
-	expect("ALTER TABLE pair RENAME a TO c", "keep the old column name")
-}
-
-func TestRenamingAPublishedLabelWarns(t *testing.T) {
-	c, expect := connectWithWarnings(t)
-	nodetest.Exec(t, c, "CREATE TYPE mood AS ENUM ('sad')", "CREATE TYPE holder AS (m mood)", "CREATE TABLE plain (k mood PRIMARY KEY)",
-		"CREATE TABLE list (k mood[] PRIMARY KEY)", "CREATE TABLE field (k int PRIMARY KEY, v holder)", "CREATE TABLE other (k int PRIMARY KEY)",
-		"CREATE PUBLICATION p FOR TABLE plain, list, field, other WITH (topic = 'out_{table}')")
-	expect("ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'", `"out_plain" keep the old label`, `"out_list"`, `"out_field"`)
+	nodetest.Refused(t, c, "DROP MATERIALIZED VIEW v", "55000")
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled)")
+	expect("DROP MATERIALIZED VIEW v", `loses "v"`)
 }
 
 func TestPublishingATableByANullableKeyWarns(t *testing.T) {

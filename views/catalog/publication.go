@@ -176,7 +176,11 @@ type Member struct {
 	Copy bool `json:"copy,omitempty"`
 	// Tag is included in the keys when other relations share the topic, so that compaction keeps their rows apart.
 	Tag string `json:"tag,omitempty"`
-	// Continues is the committed table that the open transaction has rewritten into Relation, and whose changes are all in the topic.
+	// Reconciles makes the copy the difference from the rows that the topic has already. Complete says that the topic was the only record of
+	// those rows, so that the member fails if retention has removed any since.
+	Reconciles bool `json:"reconciles,omitempty"`
+	Complete   bool `json:"complete,omitempty"`
+	// Continues is the committed member whose relation the open transaction has rewritten, replaced or renamed, or 0.
 	Continues delta.RelationID `json:"-"`
 	// Since is the position of the member's record in the log.
 	Since log.Position `json:"-"`
