@@ -211,6 +211,9 @@ const (
 
 // decode reads one record. It returns its row, with only the key columns for a delete, or the reason why it is rejected.
 func (c *Codec) decode(r record.Record, at Place) (row.Row, outcome, string) {
+	if isRetired(&r) && c.Relation.Mapping >= catalog.ExactSemantics {
+		return nil, skipsRecord, ""
+	}
 	if c.decoder != nil {
 		return c.decoder.decode(r, at)
 	}

@@ -94,6 +94,9 @@ func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
 	if isPublished(&r) {
 		return RecordChange{}, reasonPublished
 	}
+	if isRetired(&r) {
+		return RecordChange{}, ""
+	}
 	borrowed, reason := c.decodeRow(r, Place{})
 	if reason != "" {
 		return RecordChange{}, reason
@@ -137,6 +140,9 @@ const reasonPublished = "the record is a publication's"
 
 // decode is decodeRow for any record of SQL's transaction. The row is nil if the record has no effect.
 func (c *Committed) decode(r record.Record, at Place) (_ row.Row, reason string, _ error) {
+	if isRetired(&r) {
+		return nil, "", nil
+	}
 	if !isPublished(&r) {
 		into, reason := c.decodeRow(r, at)
 		return into, reason, nil

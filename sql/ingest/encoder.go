@@ -51,6 +51,9 @@ type Encoder struct {
 
 // recordLayout has everything that is derived once from a relation's definition in order to write its rows as records.
 type recordLayout struct {
+	// refusal is set if SQL must write no record.
+	refusal error
+
 	rel    *catalog.Relation
 	schema *row.Schema
 	json   *jsonrow.Encoder
@@ -86,6 +89,7 @@ func recordLayoutOf(rel *catalog.Relation) *recordLayout {
 			headerColumns:    headerColumnsOf(schema),
 			headerKeyColumns: headerKeyColumnsOf(schema),
 			metadata:         MetadataOf(rel),
+			refusal:          checkFit(rel),
 		}
 		s.isTimedByPartition = rel.Options["watermark"] != "" && rel.Partitions > 1 && rel.Mapping >= catalog.ExactSemantics
 		if s.keyFormat != "" { // A replay parses only the default (canonical) key format, so a tombstone must have its key in a header too.
@@ -217,6 +221,9 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 		e.layout, e.partitionCount = recordLayoutOf(rel), e.partitions(rel.Topic)
 	}
 	s := e.layout
+	if s.refusal != nil {
+		return 0, s.refusal
+	}
 	if rel.Events != nil && r == nil {
 		return e.eraseEvent(old)
 	}

@@ -42,7 +42,7 @@ func (f *KeyFinder) EachBesideDelete(ctx context.Context, l log.Log, isErased fu
 	noteDeletes := func(p log.Partition, reader *record.Reader) error {
 		var effect *log.Effect
 		return it.EachInPlace(reader.Batch().Bytes, func(_ int32, r *record.Record) error {
-			if r.Value != nil {
+			if r.Value != nil || isRetired(r) {
 				return nil
 			}
 			if effect == nil {

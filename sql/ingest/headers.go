@@ -20,6 +20,8 @@ const (
 	textKeyHeader = "miracledb.text-key"
 	// rewrittenHeader marks a row that ALTER TABLE has only copied into its new shape, and a retried record that follows such a copy.
 	rewrittenHeader = "miracledb.rewritten"
+	// retiredHeader marks the tombstone of a key that a rewrite has ended: see RetiredKey.
+	retiredHeader = "miracledb.retired"
 	// publishedHeader marks a record that a publication has added to SQL's transaction. It is no row yet, and is read as a producer's record.
 	publishedHeader = "miracledb.published"
 )

@@ -45,6 +45,9 @@ func (f *KeyFinder) Digest(r record.Record, effect log.Effect) log.KeyDigest {
 	for at.Less(f.layouts[i].From) {
 		i--
 	}
+	if isRetired(&r) && effect.BySQL && i > 0 {
+		i--
+	}
 	then, key := f.layouts[i].Relation, f.rel.ErasableKey()
 	// The record has no such key if it is from before the key's columns existed, or from a time (era) when a key named another row.
 	if f.err != nil || then.KeyEra != f.rel.KeyEra || slices.Max(key) >= len(then.Columns) {

@@ -93,6 +93,18 @@ func appendKey(dst []byte, s *row.Schema, format string, r row.Row) ([]byte, err
 		WithHint("key_format = 'binary' writes one column of an integer or floating-point type, boolean, text, bytea or uuid, or a whole numeric.")
 }
 
+// checkFit fails if SQL would write a table's rows under other keys, or to other partitions, than its producers.
+func checkFit(rel *catalog.Relation) error {
+	for _, name := range []string{mapping.KeyFormat, mapping.Partitioner} {
+		if value, isUnfit := rel.Unfit[name]; isUnfit && rel.Options[name] == value {
+			return errs.SQL(codes.ObjectNotInPrerequisiteState, "cannot write to table %q, because the records of topic %q do not follow its %s", rel.Name, rel.TopicName, name).
+				WithDetail("Consumers and compaction would keep a row's earlier record beside the new one.").
+				WithHint("Write it with its producers' client. If they have changed to one that fits, set %s with ALTER TABLE.", name)
+		}
+	}
+	return nil
+}
+
 // SameKeys reports whether SQL gives a row the same key and partition under two definitions of a table.
 func SameKeys(a, b *catalog.Relation) bool {
 	format := writtenFormat(a)

@@ -178,6 +178,7 @@ func (d *definer) addWithTopic(rel *catalog.Relation) error {
 		s.inheritErasures(rel, name)
 		if has {
 			s.beginAtRekey(rel, owner.Rekeyed)
+			inheritFormerNames(rel, owner)
 			// The raw relation gives way; its topic stays.
 			for _, v := range s.snapshot().Dependents(owner.ID) {
 				s.warn(codes.Warning, "view %q reads the records of topic %q, and fails once the topic has a schema", v.Name, name)

@@ -55,7 +55,7 @@ func (s *Changer) beginAtRekey(rel *catalog.Relation, rekeyed []int64) {
 		rel.Starts[i] = max(rel.Starts[i], rekeyed[i])
 	}
 	if skipped > 0 {
-		s.notice(codes.SuccessfulCompletion, "table %q begins where a change of the primary key wrote all rows again, after %d earlier records", rel.Name, skipped)
+		s.notice(codes.SuccessfulCompletion, "table %q begins where ALTER TABLE wrote all rows again, after %d earlier records", rel.Name, skipped)
 	}
 }
 

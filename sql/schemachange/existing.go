@@ -53,12 +53,14 @@ func (d *definer) followExisting(rel *catalog.Relation, topic *log.TopicRecord) 
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		s.notice(codes.SuccessfulCompletion, "table %q gets %s = '%s', which the records of topic %q follow", rel.Name, name, options[name], t.Name)
 	}
-	for _, name := range unfit {
-		s.warn(codes.Warning, "the records of topic %q do not follow the %s of table %q: SQL would write a row under another key or to another partition", t.Name, name, rel.Name)
-	}
 	if len(options) > 0 {
 		maps.Copy(options, rel.Options)
 		rel.Options = options
+	}
+	rel.Unfit = map[string]string{}
+	for _, name := range unfit {
+		rel.Unfit[name] = rel.Options[name]
+		s.notice(codes.SuccessfulCompletion, "SQL cannot write to table %q, because the records of topic %q do not follow its %s", rel.Name, t.Name, name)
 	}
 	return err
 }

@@ -109,7 +109,7 @@ func (d *definer) keepTopic(rel *catalog.Relation) error {
 	}
 	topic.Config = config
 	raw := &catalog.Relation{ID: d.id(), Schema: "public", Name: topic.Name, Kind: catalog.Raw, Columns: catalog.RawColumns,
-		Topic: rel.Topic, TopicName: topic.Name, Rekeyed: rel.Rekeyed, Access: catalog.Access{Owner: rel.Owner}}
+		Topic: rel.Topic, TopicName: topic.Name, Rekeyed: rel.Rekeyed, FormerNames: listFormerNames(rel), Access: catalog.Access{Owner: rel.Owner}}
 	for i := 2; ; i++ {
 		if _, taken := s.snapshot().In(catalog.DatabaseID).Lookup(raw.Schema, raw.Name); !taken {
 			break

@@ -45,7 +45,11 @@ func (d *definer) rewrite(ctx context.Context, st *plan.Alter, old, next *catalo
 		next.KeyEra++ // A key may mean another row from here on, so earlier erasures must not match it.
 	}
 	rekeyed := !slices.Equal(old.Key, next.Key)
-	if rekeyed {
+	hasRetiredKeys, err := d.retireKeys(st, old, next)
+	if err != nil {
+		return err
+	}
+	if rekeyed || hasRetiredKeys {
 		next.Rekeyed = s.stableOffsets(old)
 	}
 	if err := d.add(&catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(old)}); err != nil {

@@ -186,7 +186,7 @@ func (s *Statement) EachCommitted(ctx context.Context, rel *catalog.Relation, fn
 
 // scan reads the heap's rows. If unchanged is set, it skips those that the transaction has changed.
 func (s *Statement) scan(ctx context.Context, rel *catalog.Relation, unchanged bool, fn func(key []byte, r row.Row) error) error {
-	if s.tx.Truncated(rel.ID) {
+	if unchanged && s.tx.Truncated(rel.ID) {
 		return nil
 	}
 	it := s.db.o.Tables.Scan(rel.ID, nil, nil, false)

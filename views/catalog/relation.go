@@ -321,6 +321,11 @@ type Relation struct {
 	// Rekeyed are the offsets of the topic's partitions at which ALTER TABLE last rewrote all rows under another primary key. Earlier
 	// records identify their rows differently, so a table that is declared over the topic begins at these offsets.
 	Rekeyed []int64 `json:"rekeyed,omitempty"`
+	// FormerNames is set in the raw relation of a kept topic. It has the Former of its last table's columns, by their names.
+	FormerNames map[string][]string `json:"former_names,omitempty"`
+	// Unfit has the options key_format and partitioner that the records of a table's topic did not follow when it was declared, with their
+	// values then. SQL writes no row while one of them has that value.
+	Unfit map[string]string `json:"unfit,omitempty"`
 	// Unlogged is set by CREATE UNLOGGED TABLE. It has no effect, because every table's rows are in the log.
 	Unlogged bool `json:"unlogged,omitempty"`
 	// OnCommit is the ON COMMIT clause of a temporary table.

@@ -63,6 +63,21 @@ func TestExistingTopicsKeepTheirKeys(t *testing.T) {
 	nodetest.Refused(t, s.sql, "INSERT INTO pair VALUES (1, 2)", "0A000")
 }
 
+func TestSQLWritesNoRowBesideItsProducers(t *testing.T) {
+	t.Parallel()
+	s := startOverKafka(t)
+	s.kafka.Create("placed", 5, "cleanup.policy=compact")
+	var records []*kgo.Record
+	for id := range 40 {
+		records = append(records, &kgo.Record{Topic: "placed", Key: fmt.Append(nil, id), Value: []byte(`{"v":1}`), Partition: int32(id % 5)})
+	}
+	s.kafka.Send(records...)
+	s.exec("CREATE TABLE placed (id int PRIMARY KEY, v int)")
+	s.expect("SELECT count(*) FROM placed", "40")
+	nodetest.Refused(t, s.sql, "UPDATE placed SET v = 2", "55000")
+	s.exec("ALTER TABLE placed SET (partitioner = 'murmur2')", "INSERT INTO placed VALUES (40, 1)")
+}
+
 // Records may use the earlier name of a key's column, and the earlier number of partitions.
 func TestProducersLagBehindChanges(t *testing.T) {
 	t.Parallel()

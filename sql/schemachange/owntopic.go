@@ -1,0 +1,83 @@
+package schemachange
+
+import (
+	"slices"
+
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/row/mapping"
+	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/sql/txn"
+	"github.com/miracledb/miracledb/views/catalog"
+)
+
+// This file keeps a table's own topic equal to the table through its definitions, for consumers and for a later declaration over the topic.
+
+// changesRecordKeys reports whether a rewrite may give a row another key in the table's topic.
+func changesRecordKeys(st *plan.Alter, old, next *catalog.Relation) bool {
+	if st.Rekeyed || !slices.Equal(old.Key, next.Key) || !ingest.SameKeys(old, next) {
+		return true
+	}
+	return slices.ContainsFunc(st.Compute, func(c plan.SetColumn) bool {
+		if !slices.Contains(next.Key, c.Column) {
+			return false
+		}
+		was, is := old.Columns[c.Column].Type.OID, next.Columns[c.Column].Type.OID
+		isWrittenAlike := row.KindOf(was) == row.KindOf(is) && (row.KindOf(is) == row.KindInt || row.KindOf(is) == row.KindText)
+		return !keepsIdentity(c.Expr, c.Column) || !isWrittenAlike || old.Options[mapping.KeyFormat] == "binary"
+	})
+}
+
+// retireKeys writes a tombstone for each committed key that a rewrite of old may not write again, and reports whether there is one. The
+// rewritten rows follow, so a key that stays in use gets its row back.
+func (d *definer) retireKeys(st *plan.Alter, old, next *catalog.Relation) (some bool, _ error) {
+	s, tx := d.s, d.s.session.Tx()
+	committed, exists := s.db.o.Catalog.Current().ByID(s.committedID(old))
+	all, isUntouched := changesRecordKeys(st, old, next), tx.OnlyRewrote(old.ID) || s.isCommitted(old) && !tx.Changed(old.ID)
+	// A member of an earlier release would take the tombstones for deletes.
+	if !exists || !hasRecords(old) || old.Kind != catalog.Table || !all && isUntouched || log.LevelOf(s.db.o.Log) < log.LevelExact {
+		return false, nil
+	}
+	topic, _ := s.db.o.Log.TopicByID(committed.Topic)
+	now := s.db.o.Clock.Now().UnixMilli()
+	err := s.session.Writes().EachCommitted(d.ctx, committed, func(key []byte, r row.Row) error {
+		own, isChanged := tx.Own(old.ID, key)
+		if isThere := own != nil || !isChanged && old.ID == committed.ID && !tx.Truncated(old.ID); isThere && !all {
+			return nil
+		}
+		tombstone, err := ingest.RetiredKey(committed, r, topic.Partitions, now)
+		if err != nil {
+			return err
+		}
+		some = true
+		if err := tx.Write(txn.Change{Relation: ingest.RawRecords, New: tombstone}); err != nil {
+			return err
+		}
+		return s.fits()
+	})
+	return some, err
+}
+
+// listFormerNames returns the earlier names of a relation's columns by their present names, for the raw relation of its topic.
+func listFormerNames(rel *catalog.Relation) map[string][]string {
+	names := map[string][]string{}
+	for _, c := range rel.Columns {
+		if !c.Hidden && len(c.Former) > 0 {
+			names[c.Name] = c.Former
+		}
+	}
+	return names
+}
+
+// inheritFormerNames lets the columns of a new declaration read the records from before they were renamed. A name that is declared too is
+// that column's.
+func inheritFormerNames(rel, raw *catalog.Relation) {
+	rel.Columns = slices.Clone(rel.Columns)
+	for i := range rel.Columns {
+		c := &rel.Columns[i]
+		if former := raw.FormerNames[c.Name]; former != nil && !c.Hidden {
+			c.Former = slices.DeleteFunc(slices.Clone(former), func(name string) bool { return rel.ColumnIndex(name) >= 0 })
+		}
+	}
+}
