@@ -250,7 +250,7 @@ func TestReconciliationSurvivesKills(t *testing.T) {
 	for range 2 {
 		awaitGrowth(t.Context(), t, p.Kafka, "out")
 		p.Kill()
-		p = p.Restart(t)
+		p = p.Restart(t).Await(t)
 	}
 	c = p.Connect(t)
 	settle(t, c)

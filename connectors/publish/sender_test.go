@@ -17,6 +17,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -58,6 +59,26 @@ func newEndpoint(t *testing.T) *endpoint {
 
 func (e *endpoint) publication(options string) string {
 	return "CREATE PUBLICATION p FOR TABLE t WITH (webhook = '" + e.URL + "/hush-path', secret = 'hush-key', timeout = '5 min', " + options + ")"
+}
+
+func TestTheQueueKeepsWhatIsNotDelivered(t *testing.T) {
+	e := newEndpoint(t)
+	config := node.Config{WebhookHosts: []string{e.Listener.Addr().String()}}
+	s := nodetest.StartWith(t, config)
+	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (id int PRIMARY KEY)", e.publication("enabled"), "INSERT INTO t VALUES (1)")
+	e.answer(t, "1", 410)
+	nodetest.Exec(t, s.Connect(t), "ALTER PUBLICATION p SET (enabled = false)")
+	s.Stop(t)
+	config.Data, config.Log = s.Data, broker.Options{Clock: nodetest.Ahead(8 * 24 * time.Hour), CleanInterval: 20 * time.Millisecond}
+	s = nodetest.StartWith(t, config)
+	c := s.Connect(t)
+	time.Sleep(time.Second) // The cleaner has had many rounds.
+	nodetest.Expect(t, c, `SELECT count(*) FROM "p.changes"`, "1")
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled)")
+	e.answer(t, "1", 200)
+	nodetest.Eventually(t, c, "SELECT delivered FROM miracledb_publications", "1")
+	s.Stop(t)
+	nodetest.Eventually(t, nodetest.StartWith(t, config).Connect(t), `SELECT count(*) FROM "p.changes"`, "0")
 }
 
 // answer checks the rows of the next request. Status 0 leaves it unanswered.

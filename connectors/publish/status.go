@@ -154,7 +154,8 @@ func (p *Publisher) HasPlace(m *catalog.Member) bool {
 // Drain waits until a published relation's topic or Iceberg table has all that is committed, and reports whether it has. It gives up on a
 // publication that is disabled, fails or takes too long.
 func (p *Publisher) Drain(ctx context.Context, m *catalog.Member) bool {
-	return p.awaitWritten(ctx, m) || p.owesNothing(ctx, m)
+	// An idle member does not wait for the others. One without a stored place waits for that, so that a successor can take it.
+	return p.HasPlace(m) && p.owesNothing(ctx, m) || p.awaitWritten(ctx, m) || p.owesNothing(ctx, m)
 }
 
 // owesNothing reports whether a member has no change to send after its stored place.

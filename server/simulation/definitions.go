@@ -127,9 +127,11 @@ func (r *run) publish(o Operation) error {
 	if !isRelation(relation) && relation != "readings" || r.setup.has("small-journal") { // A publication's batches do not fit into such files.
 		return nil
 	}
+	if err := r.publishAgain(relation); err != nil {
+		return err
+	}
 	r.published[name] = time.Now()
-	sql := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (topic = '%[1]s', format = 'debezium', key = '%[3]s')", name, relation, views[relation].key)
-	return r.define(sql, false, func(w *world) { w.of("definitions")[name] = row{"name": name, "of": relation} })
+	return r.define(createPublication(name, relation), false, func(w *world) { w.of("definitions")[name] = row{"name": name, "of": relation} })
 }
 
 // followedTables are the tables and streams that can be published and subscribed to.

@@ -3,10 +3,32 @@ package simulation
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 )
+
+func createPublication(name, relation string) string {
+	return fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (topic = '%[1]s', format = 'debezium', key = '%[3]s')", name, relation, views[relation].key)
+}
+
+// publishAgain drops the publications of a relation whose rows can be taken back, and creates them over their topics. They forget how far
+// they have come, and must still add up.
+func (r *run) publishAgain(relation string) error {
+	if v, isView := views[relation]; relation != "accounts" && (!isView || strings.Contains(v.options, "retention")) {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.published)) {
+		if slices.ContainsFunc(r.model.worlds, func(w *world) bool { return w.of("definitions")[name]["of"] != relation }) {
+			continue
+		}
+		if err := r.define("DROP PUBLICATION "+name+"; "+createPublication(name, relation), false, func(*world) {}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // checkPublication waits until the changes in a publication's topic add up to its relation.
 func (r *run) checkPublication(at *server, name, relation string) error {

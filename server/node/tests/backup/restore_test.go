@@ -128,7 +128,8 @@ func TestAPausedCopyIsNotPreferredAndSendsNothing(t *testing.T) {
 		nodetest.Refused(t, d, connects, "55000")
 	}
 	nodetest.Exec(t, d, "ALTER SUBSCRIPTION s DISABLE", "ALTER SUBSCRIPTION s SET (slot_name = NONE)", "DROP SUBSCRIPTION s")
-	nodetest.Exec(t, d, "SET statement_timeout = '20s'", "ALTER TABLE t ALTER id TYPE text") // it does not wait for the publication
+	nodetest.Exec(t, d, "SET statement_timeout = '20s'")
+	nodetest.Refused(t, d, "ALTER TABLE t ALTER id TYPE text", "55000") // it does not wait for the publication
 	fixture.BackUp(t, paused, repo)
 	o.Data, o.DryRun = t.TempDir(), true
 	if r, err := node.Restore(t.Context(), o); err != nil || r.Backup != first.ID {

@@ -95,7 +95,8 @@ func replaceRepartitioned(t *testing.T, w *twins) {
 	if _, snapshots := feeds["replaced"].Rows(); snapshots != 1 {
 		t.Errorf("the subscriber has needed %d snapshots", snapshots)
 	}
-	nodetest.Refused(t, w.conn, "CREATE OR REPLACE MATERIALIZED VIEW replaced WITH (shard_key = DEFAULT) AS "+fmt.Sprintf(query, 990), "2BP01")
+	w.exec(t, "CREATE OR REPLACE MATERIALIZED VIEW replaced WITH (shard_key = DEFAULT) AS "+fmt.Sprintf(query, 1_000_000))
+	nodetest.Until(t, "a tombstone for each row", func() bool { return len(w.Kafka.Read("replaced-out")) == 30 })
 	nodetest.Exec(t, w.conn, "DROP PUBLICATION replaced")
 	for i, options := range []string{"WITH (shard_key = 'odd')", "", "WITH (shard_key = DEFAULT)", "WITH (shard_key = 'url')"} {
 		w.exec(t, "CREATE OR REPLACE MATERIALIZED VIEW replaced "+options+" AS "+fmt.Sprintf(query, 2), moreClicks(1201+i, 1201+i))

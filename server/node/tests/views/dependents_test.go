@@ -161,7 +161,7 @@ func TestKeptRowsAreComputedAgainOnceNothingNeedsThem(t *testing.T) {
 	const filtered = "$replace m AS SELECT k FROM e WHERE k > 1"
 	published := func(then string) []string {
 		return []string{createStream, "INSERT INTO e VALUES (1), (2), (3)", "$create m AS SELECT k FROM e", "$create v AS SELECT sum(k) FROM m",
-			"CREATE PUBLICATION feed FOR TABLE m WITH (topic = 'out')", filtered, "DROP PUBLICATION feed", then}
+			"CREATE PUBLICATION feed FOR TABLE m WITH (topic = 'out')", "$replace m WITH (discard_expired) AS SELECT k FROM e WHERE k > 1", "DROP PUBLICATION feed", then}
 	}
 	checkMigrations(t, []migration{{"another query", published("$replace m AS SELECT k FROM e WHERE k > 2"), "3"}, {"the same query", published(filtered), "5"}})
 }

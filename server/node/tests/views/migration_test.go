@@ -141,9 +141,12 @@ func TestPublishedViewIsNotComputedAgainTogetherWithNewEvents(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE s (id int) WITH (append_only)", "INSERT INTO s VALUES (1)", expand("$create v AS SELECT id, to_jsonb(s) FROM s"),
 		"CREATE PUBLICATION p FOR TABLE v WITH (topic = 'sent')")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM sent", "1")
+	nodetest.Refused(t, c, "ALTER TABLE s ADD b int", "2BP01")
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (topic = 'keyed', key = 'id')")
+	nodetest.Eventually(t, c, "SELECT count(*) FROM keyed", "1")
 	nodetest.Refused(t, c, "ALTER TABLE s ADD b int; INSERT INTO s VALUES (2, 2)", "0A000")
 	nodetest.Exec(t, c, "ALTER TABLE s ADD b int", "INSERT INTO s VALUES (2, 2)")
-	nodetest.Eventually(t, c, "SELECT count(*) FROM sent", "2")
+	nodetest.Eventually(t, c, "SELECT DISTINCT ON (_key) _value::jsonb->'to_jsonb'->'b' FROM keyed ORDER BY _key, _offset DESC", "null\n2")
 }
 
 func TestViewsHideWhatTheirOwnerMayNoLongerRead(t *testing.T) {

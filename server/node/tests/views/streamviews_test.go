@@ -121,18 +121,19 @@ func TestAppendOnlyViewsAreComputedAgain(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE PUBLICATION p FOR TABLE w WITH (topic = 'sent')")
 	wantPublished(t, c, "sent", 1, 30)
 	nodetest.Refused(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT name, max(n) n FROM s GROUP BY 1", "2BP01")
-	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT name, n FROM s", insertEvents(31, 32)) // the topic has the old rows, so they stay
+	nodetest.Exec(t, c, "CREATE OR REPLACE MATERIALIZED VIEW v WITH (discard_expired) AS SELECT name, n FROM s", insertEvents(31, 32)) // the topic has the old rows, so they stay
 	wantNumbers(t, c, "SELECT n FROM changes('w', '"+token+"', follow => false)", 31, 32)
 	wantPublished(t, c, "sent", 1, 32)
 
 	nodetest.Exec(t, c, "CREATE TABLE moods (n int, m mood) WITH (append_only)", "INSERT INTO moods VALUES (1, 'sad'), (2, 'glad')",
 		"CREATE MATERIALIZED VIEW words AS SELECT n, m::text FROM moods", "CREATE INDEX ON words (m)", "CREATE MATERIALIZED VIEW least AS SELECT min(m) FROM words",
-		"CREATE PUBLICATION q FOR TABLE words WITH (topic = 'said')")
+		"CREATE PUBLICATION q FOR TABLE words WITH (topic = 'said', key = 'n')")
+	wantPublished(t, c, "said", 1, 2)
 	token = nodetest.Text(t, c, "SELECT max(_token) FROM changes('words', snapshot => true, follow => false)")
 	nodetest.Exec(t, c, "ALTER TYPE mood RENAME VALUE 'glad' TO 'upbeat'", "INSERT INTO moods VALUES (3, 'sad')")
 	nodetest.Expect(t, c, "SELECT min, (SELECT count(*) FROM words WHERE m = 'glad'), (SELECT n FROM words WHERE m = 'upbeat') FROM least", "sad|0|2")
 	nodetest.Refused(t, c, "SELECT * FROM changes('words', '"+token+"', follow => false)", "55000")
-	wantPublished(t, c, "said", 1, 3)
+	nodetest.Eventually(t, c, "SELECT DISTINCT ON (_key) _value::json->>'m' FROM said ORDER BY _key, _offset DESC", "sad\nupbeat\nsad")
 }
 
 func TestPublishedViewsGainColumns(t *testing.T) {
@@ -143,7 +144,7 @@ func TestPublishedViewsGainColumns(t *testing.T) {
 	nodetest.Exec(t, c, createEvents, insertEvents(1, 4), "CREATE MATERIALIZED VIEW v AS SELECT n FROM s", "CREATE INDEX ON v (n)",
 		"CREATE MATERIALIZED VIEW total AS SELECT sum(n) FROM v", "CREATE MATERIALIZED VIEW groups AS SELECT n % 2 odd, count(*) FROM s GROUP BY 1",
 		"CREATE PUBLICATION p FOR TABLE v WITH (topic = 'events')", "CREATE PUBLICATION q FOR TABLE groups WITH (topic = 'counts')",
-		"CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT n, k FROM s",
+		"CREATE OR REPLACE MATERIALIZED VIEW v WITH (discard_expired) AS SELECT n, k FROM s",
 		"CREATE OR REPLACE MATERIALIZED VIEW groups AS SELECT n % 2 odd, count(*), sum(n) FROM s WHERE n % 2 = 0 GROUP BY 1")
 	nodetest.Expect(t, c, "SELECT count(*), count(k) FROM v", "4|0")
 	s.Stop(t)
