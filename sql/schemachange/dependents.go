@@ -39,7 +39,7 @@ func (s *Changer) followed(ctx context.Context, replaces bool, statement func() 
 	if err := s.followViews(ctx, before, records[:earlier], records[earlier:], replaces); err != nil {
 		return err
 	}
-	return s.followPublications(ctx, before)
+	return s.followPublications(ctx, before, records[:earlier])
 }
 
 func (s *Changer) records() []*catalog.Record {

@@ -59,6 +59,9 @@ func (d *definer) drain(m *catalog.Member) error {
 	}
 	committed := d.s.db.o.Catalog.Current()
 	p := committed.PublicationByID(m.Publication)
+	if committed.MemberByID(m.ID) == nil { // Another transaction has ended it, and has dealt with its changes.
+		return nil
+	}
 	rel, _ := committed.ByID(m.Published())
 	source, _ := committed.ByID(m.Relation)
 	if source.Kind == catalog.MaterializedView && source.AppendOnly && !d.hasEmitted(source) {
@@ -98,13 +101,16 @@ func (d *definer) drainForGood(m *catalog.Member) error {
 
 // listEnded returns the members that were sending, and that the transaction has dropped.
 func (s *Changer) listEnded() []*catalog.Member {
-	return s.db.o.Catalog.Current().Members(func(m *catalog.Member) bool { return isSending(m) && s.snapshot().MemberByID(m.ID) == nil })
+	return s.db.o.Catalog.Current().Members(func(m *catalog.Member) bool {
+		_, isDropped := s.debts[m.ID]
+		return isDropped && isSending(m) && s.snapshot().MemberByID(m.ID) == nil
+	})
 }
 
 // listBegun returns the members that the transaction has added, and that write to topics.
 func (s *Changer) listBegun() []*catalog.Member {
 	committed := s.db.o.Catalog.Current()
-	return s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" && committed.MemberByID(m.ID) == nil })
+	return s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" && m.Since.IsZero() && committed.MemberByID(m.ID) == nil })
 }
 
 // passPlaces gives the id of a dropped member, and with that its progress and its unsent changes, to a new one that can read on from there.
@@ -143,9 +149,10 @@ func (s *Changer) findHeir(old *catalog.Member) *catalog.Member {
 
 // endMembers accounts for the changes that others have committed since the transaction has dropped some members.
 func (d *definer) endMembers() error {
+	begun := d.s.listBegun()
 	for _, old := range d.s.listEnded() {
 		due := d.s.debts[old.ID]
-		for _, next := range d.s.listBegun() {
+		for _, next := range begun {
 			if next.Copy || !d.sharesSources(old, next) {
 				continue
 			}

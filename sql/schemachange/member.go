@@ -95,7 +95,11 @@ func (d *definer) checkMember(p *catalog.Publication, m *catalog.Member) error {
 // checkKeys fails if a member that the transaction has added or changed lacks the key that its records need. A table may get its key from
 // a later statement, so this waits for the commit.
 func (d *definer) checkKeys() error {
-	committed, snap := d.s.db.o.Catalog.Current(), d.s.snapshot()
+	committed, err := d.s.refreshedBase()
+	if err != nil {
+		return err
+	}
+	snap := d.s.snapshot()
 	for _, m := range snap.Members(func(m *catalog.Member) bool { return m.Topic != "" }) {
 		p := snap.PublicationByID(m.Publication)
 		isAltered := snap.Version(p.ID) != committed.Version(p.ID)

@@ -19,9 +19,21 @@ import (
 
 // followPublications ends a statement that may have changed what a publication sends. It refuses the change if the publication could no longer
 // send its rows, gives a replaced view a member for each stream that it reads now, and gives a renamed relation the topic of its name.
-func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapshot) error {
-	if s.overlay == nil || s.overlay == before {
+// before is the catalog at the statement's start, and earlier are the transaction's records then.
+func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapshot, earlier []*catalog.Record) (err error) {
+	if s.overlay == nil || s.overlay == before || len(s.overlay.Publications()) == 0 {
 		return nil
+	}
+	if before.Position() != s.overlay.Position() { // What others have committed meanwhile is no part of the statement.
+		if before, err = s.refreshedBase(); err != nil {
+			return err
+		}
+		before = before.In(s.session.Database())
+		for _, r := range earlier {
+			if before, err = before.With(r); err != nil {
+				return err
+			}
+		}
 	}
 	s.migrates = true
 	d := &definer{s: s, ctx: ctx}
@@ -50,6 +62,17 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 		}
 	}
 	return nil
+}
+
+// refreshedBase returns the committed catalog, after making it the one on which the transaction's catalog is built. They then differ only by
+// the transaction's own definitions.
+func (s *Changer) refreshedBase() (*catalog.Snapshot, error) {
+	for {
+		committed := s.db.o.Catalog.Current()
+		if err := s.Refresh(); err != nil || s.overlay == nil || s.overlay.Position() == committed.Position() {
+			return committed, err
+		}
+	}
 }
 
 func cannotSend(p *catalog.Publication, r *catalog.Relation, why error) error {
@@ -176,16 +199,25 @@ func (d *definer) keepsRecords(m *catalog.Member, before *catalog.Snapshot) erro
 
 // replaceOutdated replaces the members whose records the transaction has outdated.
 func (d *definer) replaceOutdated() error {
-	committed := d.s.db.o.Catalog.Current()
-	for _, m := range d.s.snapshot().Members(func(*catalog.Member) bool { return d.s.migrates }) {
+	committed, err := d.s.refreshedBase()
+	if err != nil || !d.s.migrates {
+		return err
+	}
+	snap := d.s.snapshot()
+	isOutdated := func(m *catalog.Member) bool {
 		was, is := d.planIfChanged(m, committed)
 		switch {
 		case is == nil:
-		case is.Retracts() && (is.renamesLabels(was) || is.changesFields(was)),
-			is.Source.AppendOnly && d.takesBack(is) && (is.renamesLabels(was) || isComputedAgain(committed, d.s.snapshot(), is.Source)):
-			if err := d.succeedMember(is.Publication, committed.MemberByID(m.ID), is.Source); err != nil {
-				return err
-			}
+			return false
+		case is.Retracts():
+			return is.renamesLabels(was) || is.changesFields(was)
+		}
+		return is.Source.AppendOnly && d.takesBack(is) && (is.renamesLabels(was) || isComputedAgain(committed, snap, is.Source))
+	}
+	for _, m := range snap.Members(isOutdated) {
+		source, _ := snap.ByID(m.Relation)
+		if err := d.succeedMember(snap.PublicationByID(m.Publication), committed.MemberByID(m.ID), source); err != nil {
+			return err
 		}
 	}
 	return nil

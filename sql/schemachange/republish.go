@@ -51,9 +51,6 @@ func (s *Changer) BeginMembers(ctx context.Context) error {
 	if s.overlay == nil || len(s.debts) == 0 && len(s.overlay.Members(func(*catalog.Member) bool { return true })) == 0 {
 		return nil
 	}
-	if err := s.Refresh(); err != nil {
-		return err
-	}
 	d := &definer{s: s, ctx: ctx}
 	for _, step := range []func() error{d.openTopics, d.checkKeys, d.checkUnsent, d.passPlaces, d.replaceOutdated, d.endMembers} {
 		if err := step(); err != nil {
