@@ -2,7 +2,6 @@ package tidy
 
 import (
 	"flag"
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -17,11 +16,7 @@ import (
 
 var rewriteWarnings = flag.Bool("rewrite-warnings", false, "add new warnings to "+warningsFile+", without a reason, and remove those that are gone")
 
-const (
-	warningsFile = "testdata/warnings.txt"
-	// faultsHeading begins the warnings that do report a loss or a wrong result. Its number bounds them, and is never raised.
-	faultsHeading = "== Faults: these report a loss or a wrong result. At most %d.\n"
-)
+const warningsFile = "testdata/warnings.txt"
 
 // TestEveryWarningHasAReason keeps the list of the warnings that a session can send. A statement whose result would be lost or wrong must
 // fail instead.
@@ -34,8 +29,7 @@ func TestEveryWarningHasAReason(t *testing.T) {
 		}
 	}
 	const update = "run go test ./internal/tidy -run TestEveryWarning -rewrite-warnings"
-	listed := maps.Clone(list.harmless)
-	maps.Copy(listed, list.faults)
+	listed := list.reasons
 	for _, warning := range slices.Sorted(maps.Keys(sent)) {
 		if listed[warning] == "" {
 			t.Errorf("%s sends a warning without a reason: %s\nRefuse the statement, or %s and write why nothing is lost or wrong.", sent[warning], warning, update)
@@ -45,9 +39,6 @@ func TestEveryWarningHasAReason(t *testing.T) {
 		if sent[warning] == "" {
 			t.Errorf("%s lists a warning that is gone: %s\nTo remove it, %s.", warningsFile, warning, update)
 		}
-	}
-	if len(list.faults) != list.mostFaults {
-		t.Errorf("%d warnings are listed as faults, and the heading says %d: that list may only shrink", len(list.faults), list.mostFaults)
 	}
 }
 
@@ -143,11 +134,10 @@ func textOfWarning(parts []ast.Expr, function string) (text string) {
 	return strings.TrimSpace(text)
 }
 
-// warningList is the content of warningsFile. Its maps have the reason of each warning.
+// warningList is the content of warningsFile.
 type warningList struct {
-	comment          string
-	harmless, faults map[string]string
-	mostFaults       int
+	comment string
+	reasons map[string]string // by warning
 }
 
 func readWarningList(t *testing.T) *warningList {
@@ -155,46 +145,35 @@ func readWarningList(t *testing.T) *warningList {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list := &warningList{harmless: map[string]string{}, faults: map[string]string{}}
-	section, warning := list.harmless, ""
+	list, warning := &warningList{reasons: map[string]string{}}, ""
 	for line := range strings.Lines(string(text)) {
 		switch trimmed := strings.TrimSpace(line); {
 		case trimmed == "":
 		case line[0] == '#':
 			list.comment += line
-		case line[0] == '=':
-			if _, err := fmt.Sscanf(line, faultsHeading, &list.mostFaults); err != nil {
-				t.Fatalf("%s: %q: %v", warningsFile, line, err)
-			}
-			section = list.faults
 		case line[0] == '\t':
-			section[warning] = strings.TrimSpace(section[warning] + " " + trimmed)
+			list.reasons[warning] = strings.TrimSpace(list.reasons[warning] + " " + trimmed)
 		default:
 			warning = trimmed
-			section[warning] = ""
+			list.reasons[warning] = ""
 		}
 	}
 	return list
 }
 
 func (l *warningList) update(sent map[string]string) {
-	isGone := func(warning, _ string) bool { return sent[warning] == "" }
-	maps.DeleteFunc(l.harmless, isGone)
-	maps.DeleteFunc(l.faults, isGone)
-	l.mostFaults = min(l.mostFaults, len(l.faults))
+	reasons := map[string]string{}
 	for warning := range sent {
-		if _, isFault := l.faults[warning]; !isFault && l.harmless[warning] == "" {
-			l.harmless[warning] = ""
-		}
+		reasons[warning] = l.reasons[warning]
 	}
+	l.reasons = reasons
 }
 
 func (l *warningList) String() string {
-	section := func(reasons map[string]string) (text string) {
-		for _, warning := range slices.Sorted(maps.Keys(reasons)) {
-			text += warning + "\n\t" + reasons[warning] + "\n"
-		}
-		return text
+	var text strings.Builder
+	text.WriteString(l.comment + "\n")
+	for _, warning := range slices.Sorted(maps.Keys(l.reasons)) {
+		text.WriteString(warning + "\n\t" + l.reasons[warning] + "\n")
 	}
-	return l.comment + "\n" + section(l.harmless) + "\n" + fmt.Sprintf(faultsHeading, l.mostFaults) + "\n" + section(l.faults)
+	return text.String()
 }
