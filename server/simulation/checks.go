@@ -25,9 +25,10 @@ var modeled = map[string]string{
 	"readings":   "SELECT id, v, ts FROM readings",
 }
 
-// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn, a swap or a restatement.
-const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews WHERE schemaname NOT LIKE 'passing%' AND schemaname <> 'restated' " +
-	"UNION ALL SELECT pubname, tablename FROM pg_publication_tables"
+// definitionsQuery lists the views with their queries, and the publications with their relations. The model has no view of a churn, a swap or a restatement,
+// and knows the pipeline by its inventory.
+const definitionsQuery = "SELECT matviewname AS name, definition AS of FROM pg_matviews WHERE schemaname = 'public' " +
+	"UNION ALL SELECT pubname, tablename FROM pg_publication_tables WHERE schemaname = 'public'"
 
 // check ends all faults, and then checks every guarantee on every server.
 func (r *run) check(o Operation) (err error) {
@@ -52,6 +53,9 @@ func (r *run) check(o Operation) (err error) {
 		if err := r.checkSubscriber(s, leader); err != nil {
 			return err
 		}
+	}
+	if err := r.checkWatchers(leader); err != nil {
+		return err
 	}
 	if o.has("past") {
 		if err := r.readMoments(leader); err != nil {
@@ -143,6 +147,9 @@ func (in *inspection) checkAll(worlds []*world) ([]*world, error) {
 		if err := in.checkDefinition(d, worlds); err != nil {
 			return nil, err
 		}
+	}
+	if worlds, err = in.checkPipeline(worlds); err != nil {
+		return nil, err
 	}
 	if err := in.checkRestatements(); err != nil {
 		return nil, err

@@ -16,6 +16,10 @@ var refusals = []string{"42P01", "42P07", "42710", "2BP01", "55000", "22012"}
 type definition struct {
 	sql    string
 	effect func(*world)
+	// refusals are the classes of SQLSTATE with which it may fail.
+	refusals []string
+	// joined, if it is set, is called in the goroutine of the run once err is set.
+	joined func()
 	// done is closed when err is set.
 	done chan struct{}
 	err  error
@@ -26,7 +30,7 @@ func (r *run) define(sql string, background bool, effect func(*world)) error {
 	if err := r.joinBackground(); err != nil {
 		return err
 	}
-	d, s := &definition{sql: sql, effect: effect, done: make(chan struct{})}, r.leader()
+	d, s := &definition{sql: sql, effect: effect, refusals: refusals, done: make(chan struct{})}, r.leader()
 	r.background = d
 	go func() {
 		defer close(d.done)
@@ -46,10 +50,13 @@ func (r *run) joinBackground() error {
 	}
 	r.background = nil
 	<-d.done
+	if d.joined != nil {
+		d.joined()
+	}
 	o := outcomeOfSQL(d.err)
 	r.trace.printf("%v: %s", o, d.sql)
 	r.model.record(o, d.effect)
-	return r.judge(d.sql, d.err, refusals...)
+	return r.judge(d.sql, d.err, d.refusals...)
 }
 
 // defineView creates or replaces a view. With "held" its transaction stays open for a while. With "twice" it gives the view another query

@@ -9,6 +9,9 @@
 // No click is ever late, so a final view must equal its query too, as far as the watermark has come. Late events have a stream and a
 // model of their own (traffic.go), and so has a producer that the server holds up under an idle_timeout (steady.go).
 //
+// Migrations (migrations.go) are transactions from a grammar (grammar.go), over objects of their own (pipeline.go). The model has the ids
+// and one value of their rows, and the catalog that each transaction saw before its commit (inventory.go).
+//
 // Virtual time passes only while all goroutines wait, and the order of running goroutines is the Go scheduler's. A History therefore
 // repeats its operations and faults, but not every interleaving. A goroutine that waits for a sync.Mutex stops the time, so code that
 // sleeps with a mutex that others want hangs here.

@@ -24,6 +24,8 @@ type generator struct {
 	// views, changes and steps are those that this History uses.
 	views, changes []string
 	steps          []step
+	// roles are the objects of the pipeline that it uses, and grammar has each of its productions as often as its weight says.
+	roles, grammar []string
 }
 
 // focus is a relation with what concerns it. Most of a History works on one, so that its views, readers and faults meet the same rows.
@@ -54,6 +56,10 @@ func Generate(seed uint64, withOpen bool) History {
 	options = append(options, g.some([]string{"archive", "tier", "policy-function", "slow-views", "idempotent", "moments"}, 35)...)
 	options = append(options, g.some([]string{"cluster"}, 12)...)
 	g.add("setup partitions=%d %s", 1+g.IntN(3), strings.Join(options, " "))
+	if seed%migrationEvery == 0 {
+		g.addMigrations()
+		return g.history
+	}
 	g.changes = append(g.some(slices.Sorted(maps.Keys(changes)), 60), "put", "click", "event")
 	g.focus = focuses[g.IntN(len(focuses))]
 	g.changes = append(g.changes, slices.Repeat(g.focus.changes, 3)...)

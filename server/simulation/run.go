@@ -66,6 +66,11 @@ var operations = map[string]func(*run, Operation) error{
 	"publish":    (*run).publish,
 	"subscribe":  (*run).subscribe,
 
+	"migrate": (*run).migrate,
+	"watch":   (*run).watch,
+	"resume":  (*run).resume,
+	"inspect": (*run).inspect,
+
 	"mark":    (*run).mark,
 	"past":    (*run).readPast,
 	"undo":    (*run).undo,
@@ -136,6 +141,7 @@ type run struct {
 	// usage has the result of each operation "measure".
 	usage    []map[string]int
 	erasures erasures
+	pipeline pipeline
 	moments  []moment
 	marked   restorePoint
 	// backupResult is nil unless a backup is under way.
@@ -146,11 +152,13 @@ type run struct {
 
 // Run plays a History, and returns the first Violation. It must be called in a testing/synctest bubble in which nothing else runs, and
 // after an error that bubble may have goroutines that never end. It writes requests, outcomes and the nodes' messages to out.
-func Run(h History, out io.Writer) error {
+// It counts in committed how often each production of the grammar has committed.
+func Run(h History, out io.Writer, committed map[string]int) error {
 	const day = 24 * time.Hour
 	time.Sleep(time.Until(time.Now().Truncate(day).Add(day))) // A History meets the same times of day whatever ran before it.
 	nextStall.Store(0)
 	r := newRun(h[0], out)
+	r.pipeline = pipeline{committed: committed, stamps: map[string]string{}, keepsRows: map[string]bool{}}
 	goroutines := r.countGoroutines()
 	if err := r.begin(); err != nil {
 		return err
@@ -257,7 +265,7 @@ func (r *run) startAndWait(s *server) error {
 
 // end stops everything, and checks that nothing is left.
 func (r *run) end(goroutines int) error {
-	for _, s := range r.subscribers {
+	for _, s := range r.allSubscribers() {
 		s.stop()
 	}
 	for _, s := range r.servers {

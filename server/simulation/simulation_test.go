@@ -17,6 +17,7 @@ import (
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed")
 	seeds     = flag.Int("seeds", 0, "how many seeds to run; 0: the number of make test, or of make check with -short")
+	only      = flag.String("only", "", "run only the seeds whose history has this text")
 	duration  = flag.Duration("for", 0, "run seeds for so long, and go on after a failure")
 	shrinking = flag.Duration("shrink", time.Minute, "how long to shrink a failing history")
 	out       = flag.String("out", "", "a directory for each failing history and its trace, which are printed otherwise")
@@ -40,12 +41,12 @@ func TestSeeds(t *testing.T) {
 	}
 	w := &worker{}
 	began, ran := time.Now(), 0
-	missing := listFeatures()
+	missing, committed := listFeatures(), map[string]int{}
 	for i := 0; *duration == 0 && i < count && !t.Failed() || time.Since(began) < *duration; i++ {
 		seed := *firstSeed + uint64(i)
 		h := Generate(seed, *withOpen)
 		isNew := missing.removeThoseOf(h)
-		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 {
+		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 || !strings.Contains(h.String(), *only) {
 			continue
 		}
 		ran++
@@ -53,6 +54,9 @@ func TestSeeds(t *testing.T) {
 			t.Logf("seed %d:\n%s", seed, h)
 		}
 		v := w.run(t, h)
+		for name, n := range v.Committed {
+			committed[name] += n
+		}
 		if v.Guarantee == "" {
 			continue
 		}
@@ -61,6 +65,12 @@ func TestSeeds(t *testing.T) {
 	}
 	w.stop()
 	t.Logf("%d histories, %.0f in a minute of CPU time; %d were abandoned", ran, float64(ran)/w.cpu.Minutes(), w.abandoned)
+	t.Logf("migrations have committed %v", committed)
+	for name := range productions {
+		if isOfMakeTest := count == allSeeds && *firstSeed == 1 && *duration == 0; isOfMakeTest && committed[name] == 0 && !t.Failed() {
+			t.Errorf("no migration has committed %s", name)
+		}
+	}
 }
 
 func report(t *testing.T, name string, h History, v verdict) {
@@ -269,6 +279,9 @@ func listFeatures() (wanted features) {
 	}
 	for name := range changes {
 		wanted = append(wanted, name+"(")
+	}
+	for name := range productions {
+		wanted = append(wanted, " "+name+"(")
 	}
 	return wanted
 }

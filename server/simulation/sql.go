@@ -22,21 +22,36 @@ func (c client) dial(ctx context.Context, _, address string) (net.Conn, error) {
 // errNotSent says that a request has not reached a server, and so has had no effect.
 var errNotSent = errors.New("the request was not sent")
 
-// query runs statements in a session of their own, and returns the rows of each.
-func (c client) query(s *server, statements ...string) ([][]row, error) {
+// session is one connection to a server.
+type session struct {
+	conn *pgconn.PgConn
+	// notices are the messages of the notices and warnings that have arrived.
+	notices []string
+}
+
+func (c client) connect(to *server) (*session, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	config, err := pgconn.ParseConfig("postgres://miracledb:unused@" + s.Address + pgPort + "/miracledb?sslmode=disable&timezone=UTC")
+	config, err := pgconn.ParseConfig("postgres://miracledb:unused@" + to.Address + pgPort + "/miracledb?sslmode=disable&timezone=UTC")
 	if err != nil {
 		return nil, err
 	}
+	s := &session{}
 	config.DialFunc = c.dial
-	conn, err := pgconn.ConnectConfig(ctx, config)
-	if err != nil {
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { s.notices = append(s.notices, n.Message) }
+	if s.conn, err = pgconn.ConnectConfig(ctx, config); err != nil {
 		return nil, errors.Join(errNotSent, err)
 	}
-	defer func() { _ = conn.Close(ctx) }() // The session has nothing open.
-	results, err := conn.Exec(ctx, strings.Join(statements, "; ")).ReadAll()
+	return s, nil
+}
+
+func (s *session) close() { _ = s.conn.Close(context.Background()) } // The server rolls back what is open.
+
+// exec runs statements, and returns the rows of each.
+func (s *session) exec(statements ...string) ([][]row, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	results, err := s.conn.Exec(ctx, strings.Join(statements, "; ")).ReadAll()
 	if err != nil {
 		return nil, err
 	}
@@ -45,6 +60,16 @@ func (c client) query(s *server, statements ...string) ([][]row, error) {
 		all[i] = rowsOf(result)
 	}
 	return all, nil
+}
+
+// query is exec in a session of its own.
+func (c client) query(to *server, statements ...string) ([][]row, error) {
+	s, err := c.connect(to)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	return s.exec(statements...)
 }
 
 func rowsOf(result *pgconn.Result) (rows []row) {

@@ -86,20 +86,35 @@ func (r *run) subscribe(o Operation) error {
 	if !known {
 		what = subscription{query: "SELECT * FROM " + name, oracle: "SELECT * FROM " + name}
 	}
+	r.subscribers = append(r.subscribers, r.startSubscriber(what, o))
+	return nil
+}
+
+func (r *run) startSubscriber(what subscription, o Operation) *subscriber {
 	ctx, stop := context.WithCancel(context.Background())
-	s := &subscriber{subscription: what, name: name, pause: o.duration("pause"), quota: o.number("quota"), stop: stop}
+	s := &subscriber{subscription: what, name: o.subject(), pause: o.duration("pause"), quota: o.number("quota"), stop: stop}
 	s.mu.rows, s.mu.received = map[string]row{}, map[string]bool{}
 	if s.followsEvents {
 		s.token = "0/0"
 	}
-	r.subscribers = append(r.subscribers, s)
 	go s.follow(ctx, r.client, r.servers, r.trace)
-	return nil
+	return s
+}
+
+// allSubscribers includes those of the watchers.
+func (r *run) allSubscribers() []*subscriber {
+	all := slices.Clone(r.subscribers)
+	for _, w := range r.pipeline.watchers {
+		if w.subscriber != nil {
+			all = append(all, w.subscriber)
+		}
+	}
+	return all
 }
 
 // pauseSubscribers spares the attempts to connect during a long stop.
 func (r *run) pauseSubscribers(d time.Duration) {
-	for _, s := range r.subscribers {
+	for _, s := range r.allSubscribers() {
 		s.mu.Lock()
 		s.mu.resumeAt = time.Now().Add(d)
 		s.mu.Unlock()

@@ -38,6 +38,8 @@ type verdict struct {
 	Abandoned bool
 	// IsLast is set if the worker ends, because Pebble has left a goroutine (leftByPebble) whose ticker would make all later days slow.
 	IsLast bool
+	// Committed counts the committed statements of migrations by production.
+	Committed map[string]int
 }
 
 // sleepsInOrder matches the stack of a commit or a produced batch that holds the sequencer's mutex while the log makes it wait. In real time
@@ -147,17 +149,18 @@ func serveIfWorker(t *testing.T) bool {
 				return
 			}
 			running.Store(n)
-			err := Run(h, os.Stderr)
+			committed := map[string]int{}
+			err := Run(h, os.Stderr, committed)
 			running.Store(0)
-			answer(err)
+			answer(err, committed)
 		}
 	})
 	return true
 }
 
 // answer prints a verdict. After a failure it ends the process, whose bubble may have goroutines left.
-func answer(err error) {
-	v := verdict{IsLast: hasLeftovers()}
+func answer(err error, committed map[string]int) {
+	v := verdict{IsLast: hasLeftovers(), Committed: committed}
 	if err != nil {
 		v = verdict{Guarantee: "the history is valid", Message: err.Error()}
 	}
@@ -189,7 +192,7 @@ func watch(running *atomic.Int64) {
 		case now-before < idleLimit/200:
 			endIfStalled()
 		case now-began > busyLimit:
-			answer(violation("time passes", "the history has taken %v of CPU time", busyLimit))
+			answer(violation("time passes", "the history has taken %v of CPU time", busyLimit), nil)
 		}
 		before = now
 	}
@@ -207,7 +210,7 @@ func endIfStalled() {
 		_ = json.NewEncoder(os.Stdout).Encode(verdict{Abandoned: true})
 		os.Exit(0)
 	}
-	answer(violation("time passes", "all goroutines wait, and one of them for a mutex"))
+	answer(violation("time passes", "all goroutines wait, and one of them for a mutex"), nil)
 }
 
 func cpuTime() time.Duration {
