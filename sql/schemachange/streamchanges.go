@@ -71,6 +71,9 @@ func (d *definer) alterEvents(st *plan.Alter, old, next *catalog.Relation) error
 	if err := d.alterInPlace(d.ctx, st, old, next, r); err != nil {
 		return err
 	}
+	for i, was := range old.Columns { // A circuit is compiled for the types of its input, even if that has no events yet.
+		p.Changed[i] = p.Changed[i] || !was.Type.Same(next.Columns[i].Type)
+	}
 	return d.followColumns(before, old, p.Changed, st.RetypesViews)
 }
 
