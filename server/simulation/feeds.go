@@ -19,19 +19,14 @@ func (m *migration) publish(subject string, form int) error {
 	return m.execute(fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE @ WITH (topic = '%[1]s', format = '%s')", name, format), subject, false)
 }
 
-// alterPublications returns a production that runs a statement for each feed of its subject.
-func alterPublications(format string) func(*migration, string, int) error {
-	return func(m *migration, subject string, _ int) error {
-		var statements []string
-		for _, feed := range m.inventory.publications {
-			if o := m.inventory.objects[subject]; o != nil && o.row["oid"] == feed["relation"] {
-				statements = append(statements, fmt.Sprintf(format, feed["name"]))
-			}
-		}
-		if len(statements) == 0 {
+// alterFeed returns a production that runs a statement for one of the feeds.
+func alterFeed(format string) func(*migration, string, int) error {
+	return func(m *migration, subject string, form int) error {
+		feeds := m.inventory.publications
+		if len(feeds) == 0 {
 			return errLeftOut
 		}
-		return m.execute(strings.Join(statements, "; "), subject, false)
+		return m.execute(fmt.Sprintf(format, feeds[form%len(feeds)]["name"]), subject, false)
 	}
 }
 
@@ -98,7 +93,7 @@ func (p *pipelineInspection) checkFeed(name string, o *object) error {
 	c := feedConsumer{isDebezium: strings.HasSuffix(name, "debezium"), isOfEvents: o == p.objects["keyed"], columns: comparedColumns(o)}
 	return eventually(func() error {
 		status, err := p.read("SELECT state, error, options FROM miracledb_publications WHERE name = '" + name + "'")
-		if err != nil || status[0]["state"] == "disabled" || strings.Contains(status[0]["options"], "enabled=false") {
+		if err != nil || strings.Contains(status[0]["options"], "enabled=false") { // On a follower the state does not say so.
 			return p.judge("the state of a publication", err)
 		}
 		records, err := p.read("SELECT _key::text AS key, _value::text AS value FROM " + name + " ORDER BY _offset")

@@ -107,7 +107,7 @@ var productions = map[string]production{
 	"add-index": {weight: 4, subjects: slices.Concat(pipelineTables, liveViews),
 		forms: each("CREATE INDEX ON @ (WORD)", "@.n", "@.k", "@.mood", "@.spot", "@.tag", "(@.n + 1)")},
 	"add-unique": {weight: 2, subjects: []string{"stock", "clean", "totals", "balances", "sized"}, run: (*migration).addUniqueIndex},
-	"drop-index": {weight: 2, subjects: slices.Concat(pipelineTables, liveViews), forms: []string{"DROP INDEX @.index"}},
+	"drop-index": {weight: 2, subjects: []string{"blue"}, run: (*migration).dropIndex},
 
 	"insert":    {weight: 6, subjects: storedRelations, run: (*migration).insert},
 	"send":      {weight: 6, subjects: pipelineStreams, run: (*migration).send},
@@ -119,8 +119,8 @@ var productions = map[string]production{
 	"refresh":   {weight: 2, subjects: liveViews, forms: []string{"REFRESH MATERIALIZED VIEW @; TABLE @"}},
 
 	"feed":   {weight: 2, subjects: slices.Concat(storedRelations, liveViews), run: (*migration).publish},
-	"unfeed": {weight: 1, subjects: slices.Concat(storedRelations, liveViews), run: alterPublications("DROP PUBLICATION %s")},
-	"pause":  {weight: 2, subjects: slices.Concat(storedRelations, liveViews), run: alterPublications("ALTER PUBLICATION %s SET (enabled = false)")},
+	"unfeed": {weight: 1, subjects: []string{"blue"}, run: alterFeed("DROP PUBLICATION %s")},
+	"pause":  {weight: 2, subjects: []string{"blue"}, run: alterFeed("ALTER PUBLICATION %s SET (enabled = false)")},
 }
 
 // createView creates a view that is missing.
@@ -194,6 +194,15 @@ func (m *migration) addKey(subject string, form int) error {
 		sql = "ALTER TABLE @ DROP CONSTRAINT @.key; " + sql
 	}
 	return m.execute(sql, subject, false)
+}
+
+// dropIndex drops an index of any relation.
+func (m *migration) dropIndex(subject string, form int) error {
+	indexes := slices.DeleteFunc(slices.Clone(m.inventory.rows), func(r row) bool { return r["role"] != "index" })
+	if len(indexes) == 0 {
+		return errLeftOut
+	}
+	return m.execute("DROP INDEX "+indexes[form%len(indexes)]["member"], subject, false)
 }
 
 // addUniqueIndex indexes a column that is unique in all variants, because a view with a duplicate would fail where its query does not.

@@ -32,7 +32,7 @@ func (g *generator) addMigrations() {
 			g.add("migrate feed(%s,%d)", g.oneOf(g.view(), g.oneOf(g.subjectsOf("feed")...)), g.IntN(forms))
 		}
 	}
-	for range g.IntN(4) {
+	for range g.IntN(6) {
 		g.watch()
 	}
 	steps := slices.DeleteFunc(slices.Clone(migrationFaults), func(step) bool { return g.chance(50) })
@@ -97,7 +97,7 @@ func (g *generator) fillPipeline() {
 // transaction returns the words of one to five statements.
 func (g *generator) transaction() string {
 	var words []string
-	for range 1 + g.IntN(1+g.IntN(5)+g.IntN(2))%5 {
+	for range 1 + g.IntN(3) + g.IntN(2)*g.IntN(3) {
 		words = append(words, g.statement(g.oneOf(g.grammar...)))
 	}
 	if g.chance(20) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,7 +46,9 @@ func TestSeeds(t *testing.T) {
 	for i := 0; *duration == 0 && i < count && !t.Failed() || time.Since(began) < *duration; i++ {
 		seed := *firstSeed + uint64(i)
 		h := Generate(seed, *withOpen)
-		isNew := missing.removeThoseOf(h)
+		isNew := missing.removeThoseOf(h) || slices.ContainsFunc(listUncommitted(committed), func(name string) bool {
+			return strings.Contains(h.String(), " "+name+"(")
+		})
 		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 || !strings.Contains(h.String(), *only) {
 			continue
 		}
@@ -66,11 +69,15 @@ func TestSeeds(t *testing.T) {
 	w.stop()
 	t.Logf("%d histories, %.0f in a minute of CPU time; %d were abandoned", ran, float64(ran)/w.cpu.Minutes(), w.abandoned)
 	t.Logf("migrations have committed %v", committed)
-	for name := range productions {
-		if isOfMakeTest := count == allSeeds && *firstSeed == 1 && *duration == 0; isOfMakeTest && committed[name] == 0 && !t.Failed() {
-			t.Errorf("no migration has committed %s", name)
-		}
+	isOfMakeTest := count == allSeeds && *firstSeed == 1 && *duration == 0 && *only == ""
+	if names := listUncommitted(committed); isOfMakeTest && len(names) > 0 && !t.Failed() {
+		t.Errorf("no migration has committed %q", names)
 	}
+}
+
+// listUncommitted lists the productions that have only been refused or left out so far.
+func listUncommitted(committed map[string]int) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(productions)), func(name string) bool { return committed[name] > 0 })
 }
 
 func report(t *testing.T, name string, h History, v verdict) {
