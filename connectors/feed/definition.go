@@ -78,6 +78,12 @@ func (d *definition) redefinedAt() log.Position {
 	return later(later(d.catalog.Redefined(relations, path, types), d.catalog.Retyped(d.query.Computed())), d.erasedAt())
 }
 
+// viewsRedefinedAt is redefinedAt for the plain views of the query alone.
+func (d *definition) viewsRedefinedAt() log.Position {
+	relations, path := d.query.Named()
+	return d.catalog.Redefined(slices.DeleteFunc(slices.Clone(relations), func(r *catalog.Relation) bool { return r.Kind != catalog.View }), path, nil)
+}
+
 // erasedAt returns the Position of the last erasure or restatement of a keyed stream whose subscribers keep its rows, or zero. A stream sends no
 // deletions, so they need a new snapshot.
 func (d *definition) erasedAt() log.Position {

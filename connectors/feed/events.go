@@ -175,11 +175,11 @@ func (r *reader) keptEvents(ctx context.Context, v *version.Version, through log
 	return r.appended(ctx, v, log.Position{}, through, fn)
 }
 
-// readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter for events:
-// their subscribers hold no rows that would have to change.
+// readableSince returns the first Position from which a subscriber can resume. The query's last redefinition does not matter to those that
+// only follow events, and so hold no rows that would have to change.
 func (r *result) readableSince() log.Position {
 	vacated := later(r.o.Catalog.Vacated(r.rel), r.erasedAt())
-	if r.rel.Events != nil || r.followsView || r.request.Follow || r.since.Less(vacated) {
+	if r.rel.Events != nil && !r.mirror || r.followsView || r.request.Follow || r.since.Less(vacated) {
 		return vacated
 	}
 	return r.since

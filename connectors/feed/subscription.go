@@ -30,6 +30,7 @@ type Subscription struct {
 	at            token        // what the subscriber has seen
 	sent          string       // the last token that it was sent
 	caughtUp      bool         // the caught_up frame has been sent
+	isReopened    bool         // it continues a connected subscription that follows events
 	signer        *auth.Signer
 	send          func(...*Batch) error
 }
@@ -46,7 +47,7 @@ func (s *Subscription) Run(ctx context.Context, send func(...*Batch) error) erro
 		if refused != nil || next.result.since == s.result.since && !s.request.Follow || !next.followsEvents() {
 			break
 		}
-		next.caughtUp = s.caughtUp
+		next.caughtUp, next.isReopened = s.caughtUp, true
 		s = next
 		err = s.run(ctx, send)
 	}
@@ -202,7 +203,11 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	}
 	sameEvents := namesSource && r.rel.Events != nil // whichever names the stream has had
 	misnamed := s.at.naming != byCount && !r.namesEvents || s.at.naming == byDigest && r.rel.Events == nil
-	if !oldest.IsZero() && oldest.Less(r.readableSince()) && !sameEvents || misnamed {
+	since := r.readableSince()
+	if !s.request.Follow && !s.isReopened { // A token without a mark may be of the rows that a plain view had from another relation.
+		since = later(since, r.viewsRedefinedAt())
+	}
+	if !oldest.IsZero() && oldest.Less(since) && !sameEvents || misnamed {
 		return errs.New(errs.NotFound, "%v", redefined(r.rel)) // It is not errChanged, because another plan would not help.
 	}
 	if r.namesEvents && !s.at.snapshot && !s.at.outlastsChanges() {
