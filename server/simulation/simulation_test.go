@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first seed")
 	seeds     = flag.Int("seeds", 0, "how many seeds to run; 0: the number of make test, or of make check with -short")
+	only      = flag.String("only", "", "run only the seeds whose history has this text")
 	duration  = flag.Duration("for", 0, "run seeds for so long, and go on after a failure")
 	shrinking = flag.Duration("shrink", time.Minute, "how long to shrink a failing history")
 	out       = flag.String("out", "", "a directory for each failing history and its trace, which are printed otherwise")
@@ -40,12 +42,14 @@ func TestSeeds(t *testing.T) {
 	}
 	w := &worker{}
 	began, ran := time.Now(), 0
-	missing := listFeatures()
+	missing, committed := listFeatures(), map[string]int{}
 	for i := 0; *duration == 0 && i < count && !t.Failed() || time.Since(began) < *duration; i++ {
 		seed := *firstSeed + uint64(i)
 		h := Generate(seed, *withOpen)
-		isNew := missing.removeThoseOf(h)
-		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 {
+		isNew := missing.removeThoseOf(h) || slices.ContainsFunc(listUncommitted(committed), func(name string) bool {
+			return strings.Contains(h.String(), " "+name+"(")
+		})
+		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 || !strings.Contains(h.String(), *only) {
 			continue
 		}
 		ran++
@@ -53,6 +57,9 @@ func TestSeeds(t *testing.T) {
 			t.Logf("seed %d:\n%s", seed, h)
 		}
 		v := w.run(t, h)
+		for name, n := range v.Committed {
+			committed[name] += n
+		}
 		if v.Guarantee == "" {
 			continue
 		}
@@ -61,6 +68,16 @@ func TestSeeds(t *testing.T) {
 	}
 	w.stop()
 	t.Logf("%d histories, %.0f in a minute of CPU time; %d were abandoned", ran, float64(ran)/w.cpu.Minutes(), w.abandoned)
+	t.Logf("migrations have committed %v", committed)
+	isOfMakeTest := count == allSeeds && *firstSeed == 1 && *duration == 0 && *only == ""
+	if names := listUncommitted(committed); isOfMakeTest && len(names) > 0 && !t.Failed() {
+		t.Errorf("no migration has committed %q", names)
+	}
+}
+
+// listUncommitted lists the productions that have only been refused or left out so far.
+func listUncommitted(committed map[string]int) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(productions)), func(name string) bool { return committed[name] > 0 })
 }
 
 func report(t *testing.T, name string, h History, v verdict) {
@@ -269,6 +286,9 @@ func listFeatures() (wanted features) {
 	}
 	for name := range changes {
 		wanted = append(wanted, name+"(")
+	}
+	for name := range productions {
+		wanted = append(wanted, " "+name+"(")
 	}
 	return wanted
 }
