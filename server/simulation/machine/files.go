@@ -3,6 +3,7 @@ package machine
 import (
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"path"
 	"strings"
 	"sync"
@@ -27,11 +28,17 @@ func (f processFS) diskOf(name string) *disk {
 
 // change runs an operation that changes the disk of a path. A planned crash comes first.
 func (f processFS) change(name string, operation func(*disk) error) error {
+	return f.changeOrTear(name, operation, func(Crash) {})
+}
+
+// changeOrTear is change for an operation of which a part may happen. It calls tear just before a planned crash.
+func (f processFS) changeOrTear(name string, operation func(*disk) error, tear func(Crash)) error {
 	if !f.p.IsDetached() {
 		time.Sleep(f.p.machine.latencyOf(name))
 	}
 	if !f.p.IsDetached() {
 		if crash := f.p.machine.countChange(); crash != nil {
+			tear(*crash)
 			f.p.Crash(*crash)
 		}
 	}
@@ -208,14 +215,35 @@ func (f *file) Write(p []byte) (n int, err error) {
 }
 
 func (f *file) WriteAt(p []byte, offset int64) (n int, err error) {
-	err = f.fs.change(f.name, func(d *disk) error {
+	err = f.fs.changeOrTear(f.name, func(d *disk) error {
 		if err := f.grow(d, offset+int64(len(p))); err != nil {
 			return err
 		}
 		n, err = f.File.WriteAt(p, offset)
 		return err
-	})
+	}, func(c Crash) { f.tear(p, offset, c) })
 	return n, err
+}
+
+// sectorSize is the most that a disk writes atomically.
+const sectorSize = 512
+
+// tear writes some sectors of a write that a power cut interrupts. A block that survives the cut is then partly old and partly new.
+func (f *file) tear(p []byte, offset int64, c Crash) {
+	d := f.fs.diskOf(f.name)
+	d.changing.Lock()
+	defer d.changing.Unlock()
+	if !c.PowerCut || d != f.fs.p.disk || f.grow(d, offset+int64(len(p))) != nil {
+		return
+	}
+	random := rand.New(rand.NewPCG(c.Seed, 1))
+	for len(p) > 0 {
+		n := min(len(p), int(sectorSize-offset%sectorSize))
+		if random.IntN(2) == 0 {
+			_, _ = f.File.WriteAt(p[:n], offset) // If this fails, the write itself does.
+		}
+		p, offset = p[n:], offset+int64(n)
+	}
 }
 
 // ReadAt reads nothing without an error, as that of an os.File does.
