@@ -43,11 +43,16 @@ func encodedSize(it *item) int {
 
 // encodeItem appends an item to a journal payload: first its state changes (events), and then its append, if it has one.
 func encodeItem(p []byte, it *item) []byte {
+	return AppendBatches(encodeItemFields(p, it), it.entry.Batches)
+}
+
+// encodeItemFields is encodeItem up to the first batch.
+func encodeItemFields(p []byte, it *item) []byte {
 	p = append(p, it.encoded...)
 	if !it.isAppend() {
 		return p
 	}
-	return encodeAppend(p, kindAppend, &it.entry, it.entry.Batches)
+	return encodeAppendFields(p, kindAppend, &it.entry, len(it.entry.Batches))
 }
 
 func encodeAppend(p []byte, kind byte, e *log.Entry, batches []log.PartitionBatch) []byte {

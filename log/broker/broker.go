@@ -48,7 +48,6 @@ type brokerCore struct {
 	space               diskMonitor
 	clock               *watchedClock // nil without Options.WatchClock
 	decoder             entryDecoder  // decodes journal entries at recovery, and then on a follower
-	replayed            int64         // bytes that recovery has replayed since its last flush to segments
 	running             atomic.Bool
 	checkpointRequested atomic.Bool   // set from the request for a checkpoint until the state is copied for it
 	ended               chan struct{} // closed when Run returns

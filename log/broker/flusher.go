@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/commits"
 	"github.com/miracledb/miracledb/log/journal"
@@ -82,6 +83,7 @@ type flusher struct {
 	snapshotNumber                             uint64        // the number of the last saved snapshot
 	appended                                   uint64        // the last sequence that was added to segments and commit index
 	refs                                       []commits.Ref // the current append's batches that are already written, for a retry
+	copies                                     []byte        // the batches that addCopy has added
 	keyBatch                                   *keys.Batch   // nil if there are no keys to add
 	keyIter                                    record.Iterator
 	topicSettings                              map[log.TopicID]flushSettings
@@ -217,6 +219,7 @@ func (f *flusher) popCheckpoint() {
 
 // run flushes until finish is called. It waits and retries on a full disk or a lack of file descriptors, and returns any other error.
 func (f *flusher) run() error {
+	f.copies = nil // Recovery has ended.
 	pace := time.NewTimer(flushInterval)
 	defer pace.Stop()
 	for {
@@ -354,6 +357,31 @@ func (f *flusher) add(t *tailEntry) error {
 	})
 }
 
+// addCopy is add for recovery and restore, which reuse the memory of an append's batches before the next flush. It flushes now and then, to
+// bound the memory of the copies.
+func (f *flusher) addCopy(it *item) error {
+	if err := f.refreshSettings(); err != nil {
+		return err
+	}
+	for i := range it.entry.Batches {
+		pb, from := &it.entry.Batches[i], len(f.copies)
+		f.copies = append(f.copies, pb.Batch...)
+		pb.Batch = f.copies[from:]
+	}
+	if err := f.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
+		return err
+	}
+	f.appended, f.refs = it.entry.Position.Sequence, f.refs[:0]
+	if len(f.copies) <= flushBytes {
+		return nil
+	}
+	if err := f.flush(); err != nil {
+		return err
+	}
+	f.copies = f.copies[:0]
+	return nil
+}
+
 // segmentBatch returns batch i of an append in the form that segment.Store takes, with its topic's limits on the size and age of a segment.
 func (f *flusher) segmentBatch(e *log.Entry, parts []batchInfo, i int) segment.Batch {
 	pb, pt := &e.Batches[i], &parts[i]
@@ -382,6 +410,16 @@ func (f *flusher) flush() error {
 		if err := b.Commit(); err != nil {
 			return err
 		}
+	}
+	// The stores that wait for the disk do so together.
+	var waiting []*segment.Store
+	for _, store := range f.touched {
+		if store.FlushWaits() {
+			waiting = append(waiting, store)
+		}
+	}
+	if err := workers.EachOn(min(maxConcurrentSyncs, len(waiting)), len(waiting), func(_, i int) error { return waiting[i].Flush() }); err != nil {
+		return err
 	}
 	for p, store := range f.touched {
 		if err := store.Flush(); err != nil {

@@ -8,6 +8,9 @@ import (
 // This file is the group commit of a single node. An item is one append or other change of the log's state that has been ordered. The items
 // that have gathered are written to the journal (the write-ahead log) as one entry, synced once, and then shown to readers.
 
+// maxKeptBuffer is the largest buffer of a payload that is kept for the next one.
+const maxKeptBuffer = 4 << 20
+
 // localWriter is the writer of a single node: the appends that have gathered become one journal entry and one sync.
 type localWriter struct {
 	broker *Broker
@@ -64,23 +67,23 @@ func (w *localWriter) writeGroup(term uint64, items []*item) (n int, err error) 
 		if err != nil {
 			return n, err
 		}
-		// The buffer is kept for reuse unless it has grown very large.
-		if cap(p) <= 4*journal.PieceSize {
+		if cap(p) <= maxKeptBuffer {
 			w.buffer = p
 		}
 		return n, j.Write(term, p)
 	}
-	// The entry is passed to the journal in pieces, so that the disk writes one piece while the next is encoded in the same buffer.
+	// The journal copies each batch from where it is. Only the fields between the batches are encoded in the buffer.
 	return n, j.WritePieces(term, journal.EntryHeaderSize+size, func(yield func([]byte) bool) {
 		p := w.begin()
 		for _, it := range items[:n] {
-			if len(p) >= journal.PieceSize {
-				if !yield(p) {
+			p = encodeItemFields(p, it)
+			for i := range it.entry.Batches {
+				b := &it.entry.Batches[i]
+				if p = encodeBatchFields(p, b); !yield(p) || !yield(b.Batch) {
 					return
 				}
 				p = p[:0]
 			}
-			p = encodeItem(p, it)
 		}
 		w.buffer = p
 		yield(p)

@@ -30,7 +30,7 @@ const (
 	// journal entry must fill 1/directWriteDivisor of a journal file (512 KiB by default). A smaller write is not worth an extra sync of the
 	// segment.
 	directWriteDivisor = 128
-	// maxConcurrentSyncs is how many segments are synced at a time.
+	// maxConcurrentSyncs is how many segments are synced, or written past the page cache, at a time.
 	maxConcurrentSyncs = 8
 )
 
@@ -179,10 +179,7 @@ func encodeReferring(p []byte, items []*item, written int) ([]byte, error) {
 	rest := len(p)
 	p = append(p, bodyVersion)
 	for _, it := range items {
-		p = append(p, it.encoded...)
-		if it.isAppend() {
-			p = encodeAppendFields(p, kindAppend, &it.entry, len(it.entry.Batches))
-		}
+		p = encodeItemFields(p, it)
 		for i, b := range it.entry.Batches {
 			p = encodeBatchFields(p, &b)
 			if it.parts[i].written == nil {

@@ -293,7 +293,7 @@ func (b *Broker) openFiles(snap *snapshot) (err error) {
 
 // replay applies one journal entry at recovery: to the state, the segments and the commit index.
 func (b *Broker) replay(term, index uint64, payload []byte) error {
-	err := b.decoder.decode(term, index, payload, func(it *item) error {
+	return b.decoder.decode(term, index, payload, func(it *item) error {
 		if !it.isAppend() {
 			b.durable.mu.state.apply(it)
 			// The decoder passes each event as an item of its own. The pins are outside the state, so a change of a backup's pin is applied
@@ -303,12 +303,6 @@ func (b *Broker) replay(term, index uint64, payload []byte) error {
 		}
 		return b.replayAppend(it)
 	})
-	if err == nil && b.replayed > flushBytes {
-		// The stores' buffers hold copies of the replayed batches, and the flush bounds their memory.
-		b.replayed = 0
-		err = b.flusher.flush()
-	}
-	return err
 }
 
 func (b *Broker) replayAppend(it *item) error {
@@ -317,16 +311,13 @@ func (b *Broker) replayAppend(it *item) error {
 		return err
 	}
 	s.apply(it)
-	if err := b.flusher.refreshSettings(); err != nil {
+	if err := b.flusher.addCopy(it); err != nil {
 		return err
 	}
-	if err := b.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
-		return err
+	for _, pb := range it.entry.Batches {
+		b.flusher.stores[pb.Partition].ExpectReads() // The server's stores replay these appends next.
 	}
-	// As in flusher.write, this records that the append is completely added, and resets the list of its written batches.
-	b.flusher.appended, b.flusher.refs = s.sequence, b.flusher.refs[:0]
 	b.replayBacklog.Add(replayWork(&it.entry, it.size))
-	b.replayed += it.size
 	return nil
 }
 

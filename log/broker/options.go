@@ -126,7 +126,7 @@ const (
 	defaultSegmentSize     = 256 * limit.MiB
 	defaultTailBytes       = 128 * limit.MiB
 	// Entries that are already in segments stay in memory for readers, up to 1/keptShare of TailBytes. Readers that are further behind read
-	// from the page cache.
+	// from the segments.
 	keptShare            = 4
 	defaultCleanInterval = 15 * time.Second
 	// minJournalFileSize is the smallest allowed JournalFileSize. A journal entry may take up to half a file.

@@ -118,7 +118,6 @@ type restorer struct {
 	begun        bool   // the log has an append, which the next entry must continue
 	index        uint64 // the highest journal index so far
 	producerIDs  int64  // above every producer id so far
-	unflushed    int64  // the bytes added since the last flush
 }
 
 // add checks that an append from the backup continues the log, and writes it to the state, the segments and the commit index.
@@ -156,19 +155,7 @@ func (r *restorer) add(e log.Entry) error {
 		return errs.New(errs.KindOf(err), "restore: append %v: %w", p, err)
 	}
 	s.apply(it)
-	if err := r.broker.flusher.refreshSettings(); err != nil {
-		return err
-	}
-	if err := r.broker.flusher.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
-		return err
-	}
-	// As in flusher.write, this records that the append is completely added, and resets the list of its written batches.
-	r.broker.flusher.appended, r.broker.flusher.refs = p.Sequence, r.broker.flusher.refs[:0]
-	if r.unflushed += it.size; r.unflushed > flushBytes {
-		r.unflushed = 0
-		return r.broker.flusher.flush()
-	}
-	return nil
+	return r.broker.flusher.addCopy(it)
 }
 
 // checkBatch parses batch i of a restored append, and checks that its records lie within the offsets that the append declares for it.

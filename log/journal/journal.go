@@ -3,6 +3,7 @@ package journal
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"iter"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -35,8 +37,6 @@ const (
 	// step is large enough to make that rare, and small enough that a new database starts at once.
 	fillStep      = 4 << 20
 	defaultSpares = 2
-	// PieceSize is how much of a large entry is written at a time, so that the disk writes one piece while the next is encoded.
-	PieceSize = 1 << 20
 	// minUnfilledEntryBytes is the size from which an entry extends a new file without zero-filling, because writing its bytes twice costs more than the
 	// metadata.
 	minUnfilledEntryBytes = 128 << 10
@@ -67,12 +67,13 @@ type Journal struct {
 
 	opts      Options
 	file      vfs.File
+	appender  *appender.Appender // of file
+	cached    bool               // entries are read back, so they go through the page cache
 	header    fileHeader
 	end       Place
 	synced    Place // what Sync made durable
-	allocated int64 // bytes of the file that exist on the disk
+	allocated int64 // bytes of the file that have their space on the disk
 	lastFile  uint64
-	zeros     []byte
 	failed    error // the error of a failed Sync, which is final
 	closed    bool
 
@@ -104,10 +105,10 @@ func (j *Journal) MaxPayload() int {
 // Write appends an entry. The first EntryHeaderSize bytes of p are room for its header, and the rest is the payload. p is not kept. The entry
 // is durable after the next Sync. After an error the entry is not in the journal.
 func (j *Journal) Write(term uint64, p []byte) error {
-	return j.WritePieces(term, len(p), slices.Chunk(p, PieceSize))
+	return j.WritePieces(term, len(p), slices.Values([][]byte{p}))
 }
 
-// WritePieces is Write for an entry of size bytes that the caller encodes piece by piece, so that the disk can start on each piece at once.
+// WritePieces is Write for an entry of size bytes that the caller supplies piece by piece, and so need not copy into one buffer.
 // The first piece must include the room for the header.
 func (j *Journal) WritePieces(term uint64, size int, pieces iter.Seq[[]byte]) error {
 	return j.write(entryHeader{length: uint32(size - EntryHeaderSize), term: term, index: j.end.Index}, pieces)
@@ -130,7 +131,7 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 			return err
 		}
 	}
-	if err := j.preallocate(j.end.Offset + space); err != nil {
+	if err := j.preallocate(appender.RoundUp(j.end.Offset + space)); err != nil {
 		return err
 	}
 	h.chain, h.salt, h.syncedFile, h.syncedOffset = j.end.Chain, j.header.salt, j.synced.File, uint64(j.synced.Offset)
@@ -142,32 +143,27 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 	return nil
 }
 
-// put writes an entry and returns its CRC. If the entry has several pieces, the CRC is written last, and until then the entry looks torn.
+// put writes an entry and returns its CRC. The CRC is not written before the entry's last byte, and until then the entry looks torn.
 func (j *Journal) put(h entryHeader, pieces iter.Seq[[]byte]) (crc uint32, err error) {
-	at, end := j.end.Offset, j.end.Offset+h.size()+int64(h.length)
+	w, size := j.appender.Begin(j.file, j.end.Offset, j.cached), int64(0)
 	for p := range pieces {
-		if at == j.end.Offset {
+		covered := p
+		if size == 0 {
 			h.encode(p)
-			crc = crc32.Checksum(p[4:], castagnoli)
-			binary.BigEndian.PutUint32(p, crc)
-		} else {
-			crc = crc32.Update(crc, castagnoli, p)
+			clear(p[:4])
+			covered = p[4:]
 		}
-		if _, err := j.file.WriteAt(p, at); err != nil {
-			return 0, err
-		}
-		at += int64(len(p))
-		hasSeveralPieces := int64(len(p)) < end-j.end.Offset
-		if at < end {
-			vfs.StartWriting(j.file, at-int64(len(p)), int64(len(p)))
-		} else if hasSeveralPieces {
-			_, err = j.file.WriteAt(binary.BigEndian.AppendUint32(nil, crc), j.end.Offset)
+		crc, size = crc32.Update(crc, castagnoli, covered), size+int64(len(p))
+		if _, err := w.Write(p); err != nil {
+			return 0, w.Finish()
 		}
 	}
-	if at != end {
-		return 0, errs.New(errs.Internal, "an entry of %d bytes was to have %d", at-j.end.Offset, end-j.end.Offset)
+	if want := h.size() + int64(h.length); size != want {
+		return 0, errors.Join(errs.New(errs.Internal, "an entry of %d bytes was to have %d", size, want), w.Finish())
 	}
-	return crc, err
+	var head [4]byte
+	binary.BigEndian.PutUint32(head[:], crc)
+	return crc, w.FinishWith(head[:])
 }
 
 // Mark writes an empty entry. Like every entry it records how far the journal is synced, so recovery can tell damage in the previous entry
@@ -189,33 +185,38 @@ func (j *Journal) Sync() error {
 	return nil
 }
 
-// preallocate makes the file reach at least to end, with zeros, so that writing entries does not change its size.
+// preallocate gives the file space up to end, so that no write fails half done. It fills the space with zeros if that pays, because writing
+// entries there then changes no metadata.
 func (j *Journal) preallocate(end int64) error {
-	if end <= j.allocated {
+	// The padding of the next entry covers the rest of a partial block.
+	from := appender.RoundUp(max(j.allocated, j.end.Offset))
+	if end <= from {
 		return nil
 	}
-	if end-max(j.allocated, j.end.Offset) >= minUnfilledEntryBytes || end > int64(j.opts.FileSize) {
-		// One byte at the end extends the file without filling it.
-		if _, err := j.file.WriteAt([]byte{0}, end-1); err != nil {
-			return fmt.Errorf("journal %s: fill: %w", j.opts.name(j.header.number), err)
+	name := j.opts.name(j.header.number)
+	if end-from >= minUnfilledEntryBytes || end > int64(j.opts.FileSize) {
+		// Other errors come from a file system that cannot reserve space.
+		if err := j.file.Preallocate(from, end-from); vfs.Scarce(err) {
+			return fmt.Errorf("journal %s: fill: %w", name, err)
 		}
 		j.allocated = end
 		return nil
 	}
 	target := min((end+fillStep-1)/fillStep*fillStep, int64(j.opts.FileSize))
-	if j.zeros == nil {
-		j.zeros = make([]byte, min(1<<20, j.opts.FileSize))
+	filler := appender.New(j.opts.FS, name)
+	defer filler.Rest()
+	w := filler.Begin(j.file, from, j.cached)
+	for left := target - from; left > 0; left -= int64(len(zeros)) {
+		_, _ = w.Write(zeros[:min(left, int64(len(zeros)))]) // Finish returns the error.
 	}
-	for at := max(j.allocated, j.end.Offset); at < target; {
-		n := min(int64(len(j.zeros)), target-at)
-		if _, err := j.file.WriteAt(j.zeros[:n], at); err != nil {
-			return fmt.Errorf("journal %s: fill: %w", j.opts.name(j.header.number), err)
-		}
-		at += n
+	if err := w.Finish(); err != nil {
+		return fmt.Errorf("journal %s: fill: %w", name, err)
 	}
 	j.allocated = target
 	return nil
 }
+
+var zeros [32 << 10]byte
 
 // roll syncs the current file and begins the next one.
 func (j *Journal) roll() error {
@@ -233,7 +234,9 @@ func (j *Journal) roll() error {
 		return err
 	}
 	old := j.file
+	j.appender.Rest()
 	j.file, j.header, j.allocated, j.lastFile = file, h, filled, h.number
+	j.appender = appender.NewPadded(j.opts.FS, j.opts.name(h.number))
 	j.end = Place{h.number, fileHeaderSize, j.end.Index, j.end.Chain}
 	j.synced = j.end
 	if err := old.Close(); err != nil {
@@ -285,6 +288,7 @@ func (j *Journal) Close() error {
 		return nil
 	}
 	j.closed = true
+	j.appender.Rest()
 	return j.file.Close()
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	mvfs "github.com/miracledb/miracledb/internal/vfs"
@@ -115,7 +116,7 @@ func TestCrash(t *testing.T) {
 
 // An entry that comes in pieces is there with the last of them: whatever write fails before, nobody finds anything of it.
 func TestPieces(t *testing.T) {
-	whole := entry(strings.Repeat("x", 5000))
+	whole := entry(strings.Repeat("x", 2_500_000)) // several writes
 	for failing := 1; ; failing++ {
 		mem, writes := vfs.NewCrashableMem(), -1
 		j, _, _ := open(t, mvfs.WithErrors(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -150,7 +151,7 @@ func TestPieces(t *testing.T) {
 	}
 }
 
-// A large entry is the only thing written of it: a new file grows with it, to where the next entry begins, and no further.
+// A large entry is the only thing written of it: a new file grows with it, to the end of its last block, and no further.
 func TestLargeEntriesGrowTheFile(t *testing.T) {
 	fs := mvfs.NewMem()
 	opts := Options{FS: fs, Dir: "j"}
@@ -175,7 +176,7 @@ func TestLargeEntriesGrowTheFile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if i == 0 && round == 0 && stat.Size() != j.end.Offset {
+			if i == 0 && round == 0 && stat.Size() != appender.RoundUp(j.end.Offset) {
 				t.Errorf("the file has %d bytes, and the entry ends at %d", stat.Size(), j.end.Offset)
 			}
 		}

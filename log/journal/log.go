@@ -14,9 +14,6 @@ import (
 // entry is simply appended, and replaces all entries from its index on. A sparse index in memory (locations) finds entries for members that
 // lag. After a checkpoint the older files are released, which means that recovery does not need them.
 
-// maxCopiedPayload is how much of a payload is copied behind its header, so that a small entry is one write.
-const maxCopiedPayload = 64 << 10
-
 // EntryID identifies an entry of a Log in a whole cluster.
 type EntryID struct {
 	Index uint64 `json:"index"`
@@ -60,7 +57,6 @@ type Log struct {
 	keepFiles uint64 // how many files that recovery no longer needs stay readable
 	vote      Vote
 	commit    uint64
-	buffer    []byte
 
 	mu struct {
 		sync.Mutex
@@ -88,6 +84,7 @@ func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 	if from.Place.File == 0 {
 		l.mu.start = Place{File: j.mu.first, Offset: fileHeaderSize, Index: from.Index + 1}
 	}
+	j.cached = true // Members that lag get their entries from the files.
 	l.journal, l.keepFiles = j, uint64((keep+j.opts.FileSize-1)/j.opts.FileSize)
 	l.mu.dropBefore(j.reclaim(l.keepFiles))
 	return l, nil
@@ -143,13 +140,7 @@ func (l *Log) Mark(commit uint64) error {
 
 func (l *Log) write(h entryHeader, payload []byte, commit uint64) error {
 	h.commit = max(l.commit, min(commit, h.nextIndex()-1))
-	n := min(len(payload), maxCopiedPayload)
-	l.buffer = append(slices.Grow(l.buffer[:0], replicatedHeaderSize+n)[:replicatedHeaderSize], payload[:n]...)
-	err := l.journal.write(h, func(yield func([]byte) bool) {
-		if yield(l.buffer) {
-			slices.Chunk(payload[n:], PieceSize)(yield)
-		}
-	})
+	err := l.journal.write(h, slices.Values([][]byte{make([]byte, replicatedHeaderSize), payload}))
 	if err == nil {
 		l.commit = h.commit
 	}

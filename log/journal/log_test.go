@@ -55,7 +55,7 @@ func TestLogAgainstModel(t *testing.T) {
 		rng, fs := rand.New(rand.NewPCG(seed, 2)), vfs.NewMem()
 		fileSize, largest := testFileSize, 9000
 		if seed%10 == 0 {
-			fileSize, largest = 2*limit.MiB, 3*maxCopiedPayload // several anchors in a file, and entries of several pieces
+			fileSize, largest = 2*limit.MiB, 192<<10 // several anchors in a file
 		}
 		var start Start
 		var startVote Vote

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -45,6 +46,7 @@ func openFiles(opts Options, from Place, visit visitor) (*Journal, error) {
 	if err := j.recover(from, visit); err != nil {
 		return nil, err
 	}
+	j.appender = appender.NewPadded(opts.FS, opts.name(j.header.number))
 	return j, nil
 }
 

@@ -26,15 +26,17 @@ import (
 // part of the Store only with Append. The Store must be flushed. Errors: Unavailable after a failed sync, which is final.
 func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
 	f, size := s.current(), s.size
+	var fitting [][]byte
 	for i := 0; i < len(batches) && f != nil && !s.full(f, size, &batches[i]); i++ {
-		if err := s.write(batches[i].Bytes, size); err != nil {
-			return nil, err
-		}
+		fitting = append(fitting, batches[i].Bytes)
 		places = append(places, Place{f.state.Base, uint32(size)})
 		size += int64(len(batches[i].Bytes))
 	}
 	if len(places) == 0 {
 		return nil, nil
+	}
+	if err := s.write(fitting, s.size); err != nil {
+		return nil, err
 	}
 	data, err := f.data()
 	if err == nil {
@@ -44,6 +46,7 @@ func (s *Store) WriteAhead(batches []Batch) (places []Place, err error) {
 		return nil, errs.New(errs.Unavailable, "segment %s: sync failed, restart to recover: %w", f.name(), err)
 	}
 	f.written.Store(size)
+	f.appender.DropSynced(data)
 	if s.newFiles && s.named != f { // newFiles stays set, because Sync has yet to create the index file
 		if err := vfs.SyncDir(s.opts.FS, s.opts.Dir); err != nil {
 			return nil, fmt.Errorf("segment: %w", err)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/log/record"
@@ -41,7 +42,8 @@ type file struct {
 	opts  *Options
 	state SegmentState // Indexed is the entries in the index file; Size is as of opening
 	// refs counts the Store and the readers. The last release closes the file.
-	refs atomic.Int32
+	refs     atomic.Int32
+	appender *appender.Appender
 
 	// These fields belong to the appending goroutine.
 	dirty        bool         // the file has writes that are not synced
@@ -80,6 +82,7 @@ func newFile(opts *Options, st SegmentState) *file {
 	f.times.Survey = st.Survey
 	f.written.Store(st.Size)
 	f.refs.Store(1)
+	f.appender = appender.New(opts.FS, f.name())
 	return f
 }
 
@@ -173,6 +176,24 @@ func (f *file) rest() error {
 	return f.closeLocked()
 }
 
+// write writes batches one after another from a position on, and returns their size. cached keeps them in the page cache.
+func (f *file) write(batches [][]byte, at int64, cached bool) (size int64, err error) {
+	data, err := f.data()
+	if err == nil {
+		defer f.appender.Rest() // Thousands of partitions cannot each keep a second descriptor.
+		w := f.appender.Begin(data, at, cached)
+		for _, p := range batches {
+			_, _ = w.Write(p) // Finish returns the error.
+			size += int64(len(p))
+		}
+		err = w.Finish()
+	}
+	if err != nil {
+		return 0, fmt.Errorf("segment %s: write: %w", f.name(), err)
+	}
+	return size, nil
+}
+
 // index accounts for a batch that was appended at position, and adds an index entry if one is due. The index must be loaded.
 func (f *file) index(b Batch, position uint32) {
 	f.mu.Lock()
@@ -218,6 +239,7 @@ func (f *file) sync() error {
 	if err != nil {
 		return errs.New(errs.Unavailable, "segment %s: sync failed, restart to recover: %w", f.name(), err)
 	}
+	f.appender.DropSynced(data)
 	if f.refs.Load() == 1 { // closing frees a descriptor for the index, which thousands of partitions would leave none for
 		if err := f.closeLocked(); err != nil {
 			return fmt.Errorf("segment %s: %w", f.name(), err)

@@ -19,6 +19,7 @@ import (
 // that record, it starts with the next batch. It returns nothing when offset is not in the Store. memory supplies the buffer; if it is nil,
 // one is allocated.
 func (s *Store) Read(offset int64, maxBytes int, memory func(n int) []byte) ([]byte, error) {
+	s.ExpectReads()
 	for {
 		f, size := s.find(offset)
 		if f == nil {
@@ -62,6 +63,7 @@ func (s *Store) Section(offset int64, maxBytes int, memory func(n int) []byte) (
 	if maxBytes < leastSection {
 		return log.Section{}, false
 	}
+	s.ExpectReads()
 	f, size := s.find(offset)
 	if f == nil {
 		return log.Section{}, false
@@ -185,6 +187,10 @@ func (s *Store) ReadPlace(base int64, position uint32, length int64) ([]byte, er
 	p, err := f.readAt(nil, at, length)
 	if err != nil {
 		return nil, err
+	}
+	// A reader in log order, such as the applier during a burst, does not come back to these bytes.
+	if data, err := f.data(); err == nil && !s.demand.WantsCache() {
+		f.appender.ReadOnce(data, at, at+length)
 	}
 	o := offsets{store: s, file: f, size: size, next: base}
 	for rest := p; len(rest) > 0; {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
@@ -19,8 +20,6 @@ const (
 	// SequenceStride bounds how many appends of the whole log lie between an index entry and the next batch without one,
 	// so that the append which wrote an offset is found by looking at that many entries of the commit index.
 	SequenceStride = 4096
-	// writeBuffer is how many bytes of small batches are gathered into one write.
-	writeBuffer = 256 << 10
 	// maxSegment keeps file positions in 32 bits.
 	maxSegment = 1 << 31
 )
@@ -72,15 +71,18 @@ type Place struct {
 // Store is the segment files of one partition. Only one goroutine at a time, the appending goroutine, may call Append, Flush, Sync, State and
 // Drop. Reads may run concurrently, and see what was flushed.
 type Store struct {
-	opts     Options
-	buffer   []byte // batches appended and not yet written
-	size     int64  // of the last segment, buffer included
-	end      int64  // offset after the last appended batch
-	newFiles bool   // directory entries to sync
-	dirty    []*file
-	aborted  *aborted.Index
-	named    *file   // the last file whose name WriteAhead has made durable
-	spared   []int64 // the bases of the files that SweepBeforeReplay has left
+	opts Options
+	// pending has the batches that are appended and not yet written. They are the last pendingSize bytes of the last segment.
+	pending     [][]byte
+	pendingSize int64
+	demand      appender.Demand // of the consumers that read the files
+	size        int64           // of the last segment, pending included
+	end         int64           // offset after the last appended batch
+	newFiles    bool            // directory entries to sync
+	dirty       []*file
+	aborted     *aborted.Index
+	named       *file   // the last file whose name WriteAhead has made durable
+	spared      []int64 // the bases of the files that SweepBeforeReplay has left
 
 	mu struct {
 		sync.RWMutex
@@ -139,7 +141,7 @@ type Batch struct {
 	Written *Place
 }
 
-// Append adds batches at the end of the partition. They can be read after Flush.
+// Append adds batches at the end of the partition. They can be read after Flush, and b.Bytes must not change until then.
 func (s *Store) Append(b Batch) (Place, error) {
 	f := s.current()
 	if f == nil || s.full(f, s.size, &b) {
@@ -153,9 +155,12 @@ func (s *Store) Append(b Batch) (Place, error) {
 	}
 	place := Place{f.state.Base, uint32(s.size)}
 	if b.Written != nil && *b.Written == place {
+		if err := s.writePending(); err != nil {
+			return Place{}, err
+		}
 		s.markDirty(f) // its index is not written yet
-	} else if err := s.put(b.Bytes); err != nil {
-		return Place{}, err
+	} else {
+		s.pending, s.pendingSize = append(s.pending, b.Bytes), s.pendingSize+int64(len(b.Bytes))
 	}
 	f.index(b, place.Position)
 	if b.Checked {
@@ -190,43 +195,37 @@ func (f *file) old(b *Batch) bool {
 	return first >= 0 && min(b.MaxTimestamp, b.Time/1e6)-first > b.MaxAge.Milliseconds()
 }
 
-// put buffers a small batch, and writes a large one directly after what is buffered.
-func (s *Store) put(p []byte) error {
-	large := len(p) >= writeBuffer/4
-	if large || len(s.buffer)+len(p) > writeBuffer {
-		if err := s.flushBuffer(); err != nil {
-			return err
-		}
-	}
-	if large {
-		return s.write(p, s.size)
-	}
-	s.buffer = append(s.buffer, p...)
-	return nil
-}
-
-func (s *Store) flushBuffer() error {
-	if len(s.buffer) == 0 {
+func (s *Store) writePending() error {
+	if len(s.pending) == 0 {
 		return nil
 	}
-	if err := s.write(s.buffer, s.size-int64(len(s.buffer))); err != nil {
+	if err := s.write(s.pending, s.size-s.pendingSize); err != nil {
 		return err
 	}
-	s.buffer = s.buffer[:0]
+	clear(s.pending)
+	s.pending, s.pendingSize = s.pending[:0], 0
 	return nil
 }
 
-func (s *Store) write(p []byte, at int64) error {
+// write writes batches one after another into the last file, from a position on.
+func (s *Store) write(batches [][]byte, at int64) error {
 	f := s.current()
-	data, err := f.data()
-	if err == nil {
-		_, err = data.WriteAt(p, at)
-	}
+	n, err := f.write(batches, at, s.demand.WantsCache())
 	if err != nil {
-		return fmt.Errorf("segment %s: write: %w", f.name(), err)
+		return err
 	}
+	s.demand.NoteWrite(n)
 	s.markDirty(f)
 	return nil
+}
+
+// ExpectReads makes the next writes stay in the page cache. Read and Section call it, because their caller is a consumer that lags, and will
+// ask for those bytes too.
+func (s *Store) ExpectReads() { s.demand.NoteRead() }
+
+// FlushWaits reports whether the next Flush is likely to wait for the disk.
+func (s *Store) FlushWaits() bool {
+	return s.pendingSize >= appender.LeastDirect && !s.demand.WantsCache()
 }
 
 func (s *Store) markDirty(f *file) {
@@ -241,7 +240,7 @@ func (s *Store) Flush() error {
 	if len(s.mu.segments) == 0 {
 		return nil
 	}
-	if err := s.flushBuffer(); err != nil {
+	if err := s.writePending(); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -39,49 +40,42 @@ func (want fileSum) verify(fs vfs.FS, path string) error {
 	return nil
 }
 
-// checksumWriter writes a file and computes its checksum. It copies the bytes into its own buffer, because a vfs.File may change the bytes
-// that it is given. io.Writer forbids that, and the Parquet library relies on the rule.
+// checksumWriter writes a file and computes its checksum. It must be finished, even after an error.
 type checksumWriter struct {
-	f    vfs.File
-	h    *xxh3.Hasher
-	buf  []byte
-	size int64
+	f        vfs.File
+	appender *appender.Appender
+	w        appender.Writer
+	h        *xxh3.Hasher
+	size     int64
 }
 
 const checksumBufferBytes = 256 << 10
 
+// createChecksumWriter creates a file that stays in the page cache.
 func createChecksumWriter(fs vfs.FS, path string) (*checksumWriter, error) {
+	return createFile(fs, path, true)
+}
+
+// createFile creates a file. Unless cached is set, its bytes go past the page cache.
+func createFile(fs vfs.FS, path string, cached bool) (*checksumWriter, error) {
 	f, err := fs.Create(path, vfs.WriteCategory)
 	if err != nil {
 		return nil, err
 	}
-	return &checksumWriter{f: f, h: xxh3.New(), buf: make([]byte, 0, checksumBufferBytes)}, nil
+	a := appender.New(fs, path)
+	return &checksumWriter{f: f, appender: a, w: a.Begin(f, 0, cached), h: xxh3.New()}, nil
 }
 
 func (s *checksumWriter) Write(p []byte) (int, error) {
-	for n := len(p); ; {
-		k := copy(s.buf[len(s.buf):cap(s.buf)], p)
-		s.buf = s.buf[:len(s.buf)+k]
-		if p = p[k:]; len(p) == 0 {
-			return n, nil
-		}
-		if err := s.drain(); err != nil {
-			return 0, err
-		}
-	}
-}
-
-func (s *checksumWriter) drain() error {
-	s.h.Write(s.buf)
-	s.size += int64(len(s.buf))
-	_, err := s.f.Write(s.buf)
-	s.buf = s.buf[:0]
-	return err
+	s.h.Write(p)
+	s.size += int64(len(p))
+	return s.w.Write(p)
 }
 
 // finish syncs and closes the file, and returns its checksum. The caller syncs the directory.
 func (s *checksumWriter) finish() (fileSum, error) {
-	err := s.drain()
+	err := s.w.Finish()
+	s.appender.Rest()
 	if err == nil {
 		// WriteOut sends the bytes to the disk in pieces, so that the syncs of other files need not wait behind the whole file.
 		err = vfs.WriteOut(s.f, 0, s.size)
@@ -89,6 +83,7 @@ func (s *checksumWriter) finish() (fileSum, error) {
 	if err == nil {
 		err = s.f.Sync()
 	}
+	s.appender.DropSynced(s.f)
 	if cerr := s.f.Close(); err == nil {
 		err = cerr
 	}

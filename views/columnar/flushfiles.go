@@ -48,7 +48,8 @@ func finishFile(f *checksumWriter, err error) (fileSum, error) {
 
 func (s *Store) writeSegment(j *flushJob) error {
 	g := j.segment
-	f, err := createChecksumWriter(s.fs, g.path)
+	// Merges soon read a table's segments again. The events of a stream that nobody scans may never be read.
+	f, err := createFile(s.fs, g.path, j.r.keyed || j.r.scans.WantsCache())
 	if err != nil {
 		return fileError("create", g.path, err)
 	}
@@ -57,6 +58,7 @@ func (s *Store) writeSegment(j *flushJob) error {
 		return fileError("write", g.path, err)
 	}
 	g.verified.Store(true)
+	j.r.scans.NoteWrite(g.data.Bytes)
 	if !j.r.keyed {
 		var live []run
 		for i := range j.sources {

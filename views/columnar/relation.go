@@ -7,6 +7,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 )
@@ -136,7 +137,8 @@ type relation struct {
 	background  []*Background
 	partialTick partialTick
 	history     History
-	derived     *Derived // nil unless the relation is an append-only view
+	derived     *Derived        // nil unless the relation is an append-only view
+	scans       appender.Demand // needs no lock
 }
 
 // tails returns the relation's buffers of unflushed rows, oldest first. The list includes those that are being flushed.

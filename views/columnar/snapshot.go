@@ -9,6 +9,7 @@ import (
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/views"
@@ -117,6 +118,7 @@ type Relation struct {
 
 	refCount
 	store    *Store
+	scans    *appender.Demand // the mutable relation's, or nil for a copy that has none
 	size     Size
 	pending  *pendingChanges // the changes that were not applied yet when this copy was made, or nil
 	failure  error           // the error that kept those changes from being applied
@@ -169,6 +171,9 @@ func (t *Tail) File() (path string, size int64, err error) {
 // Open returns the relation's newest live rows, which are not yet in a finished batch of Tails, and are in no file. There are fewer than
 // 2,048 of them. The record is shared, and must not be released.
 func (r *Relation) Open() (arrow.Record, error) {
+	if r.scans != nil { // Every scan of all rows comes here, in either executor.
+		r.scans.NoteRead()
+	}
 	r.openOnce.Do(func() {
 		if len(r.open) == 0 {
 			r.openRec = emptyRecord(r.Schema)
@@ -250,7 +255,7 @@ func (s *Store) publish() {
 // snapshotRelation returns an immutable copy of a relation's current state, which holds references to its segments and tails.
 func (s *Store) snapshotRelation(r *relation) *Relation {
 	w := &Relation{ID: r.id, Schema: r.schema, Keyed: r.keyed, Rows: r.live, Mark: r.mark, History: r.history, Derived: r.copyDerived(), store: s}
-	w.size = r.measure()
+	w.size, w.scans = r.measure(), &r.scans
 	var held []*refCount
 	for _, g := range r.segments {
 		w.Segments = append(w.Segments, Segment{
