@@ -93,6 +93,7 @@ type conn struct {
 	mutedUntil atomic.Pointer[time.Time] // the end of the client's throttling; nil if it has never been throttled
 	held       atomic.Int64              // bytes of the server's budget that requests in the queue hold
 	answered   chan struct{}             // has capacity 1, and signals that held has decreased
+	gathered   []byte                    // answers to Produce that the writer has yet to send: see gather
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -313,7 +314,11 @@ func (c *conn) begin(ctx context.Context, r *request) (finisher, error) {
 
 // write answers the requests in their order, until the connection ends.
 func (c *conn) write(ctx, serving context.Context) {
+	defer c.sendGathered() // The connection ends whether or not this fails.
 	for {
+		if len(c.queue) == 0 && c.sendGathered() != nil {
+			return
+		}
 		select {
 		case p, ok := <-c.queue:
 			if !ok {
@@ -321,9 +326,6 @@ func (c *conn) write(ctx, serving context.Context) {
 					c.hangUp()
 				}
 				return
-			}
-			if p.request.key != produceKey {
-				c.waitUnmuted(ctx)
 			}
 			if err := c.answer(ctx, serving, p); err != nil {
 				return
@@ -341,6 +343,14 @@ func (c *conn) answer(ctx, serving context.Context, p pendingRequest) error {
 		c.releaseRequest(p.request)
 		p.request.releaseFetch()
 	}()
+	if p.request.produce == nil || !p.request.produce.isSettled() {
+		if err := c.sendGathered(); err != nil {
+			return err
+		}
+	}
+	if p.request.key != produceKey {
+		c.waitUnmuted(ctx)
+	}
 	began := clock.System{}.Now()
 	during := ctx
 	if survivesDisconnect[p.request.key] {

@@ -76,6 +76,7 @@ type request struct {
 	began         time.Time        // when it had been read
 	busy          time.Duration    // the time that the server has worked on it, without waits
 	throttled     time.Duration    // for a Produce: how long the reader pauses after it
+	produce       *produceCall     // for a Produce that has been submitted
 	endWait       func()           // for a producer's request: see Options.BeginWait
 	role          *access.Role     // the principal's role, if it has authenticated by SASL
 	isAudited     bool             // its handler has audited it

@@ -124,6 +124,7 @@ func (s *Server) beginProduce(ctx context.Context, r *request) (finisher, error)
 	if w.bad {
 		return nil, errs.New(errs.Invalid, "kafka: a Produce request is truncated")
 	}
+	r.produce = p
 	return p.finish, nil
 }
 
@@ -289,12 +290,30 @@ func setProduceError(a *kmsg.ProduceResponseTopicPartition, err error) {
 	}
 }
 
+// isSettled reports whether finish has nothing to wait for.
+func (p *produceCall) isSettled() bool {
+	for _, ticket := range p.tickets {
+		if ticket.Ticket == nil {
+			continue
+		}
+		select {
+		case <-ticket.Done():
+		default:
+			return false
+		}
+	}
+	return true
+}
+
 // finish waits for the tickets and returns the answer. With acks=0 there is no answer, so a failure closes the connection, which is the
 // only way to notify such a client.
 func (p *produceCall) finish(ctx context.Context) (answer, error) {
-	expired := make(chan struct{}) // It is closed, because each partition may have to wait for it.
-	deadline := time.AfterFunc(max(p.timeout, time.Second), func() { close(expired) })
-	defer deadline.Stop()
+	var expired chan struct{} // It is closed, because each partition may have to wait for it.
+	if !p.isSettled() {
+		expired = make(chan struct{})
+		deadline := time.AfterFunc(max(p.timeout, time.Second), func() { close(expired) })
+		defer deadline.Stop()
+	}
 	next, failed := 0, false
 	for i := range p.response.Topics {
 		partitions := p.response.Topics[i].Partitions

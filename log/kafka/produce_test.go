@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -178,5 +179,35 @@ func TestSmallBatches(t *testing.T) {
 	}
 	if got < 60*n || got > 80*n {
 		t.Errorf("fetched %d bytes", got)
+	}
+}
+
+// The answers that one sync has settled are sent together, and none waits for a later request, or is lost when one ends the connection.
+func TestGatheredAnswersAreNotHeldBack(t *testing.T) {
+	failing := produce(9, "missing", 0, batch(t, record.None, "x"))
+	failing.Acks = 0
+	waiting := fetchRequest("empty", 0, time.Hour)
+	for _, last := range []kmsg.Request{waiting, failing} {
+		l := newMemLog()
+		p := dial(t, serve(t, l, l))
+		l.CreateTopic(t.Context(), "t", 1, nil)
+		l.CreateTopic(t.Context(), "empty", 1, nil)
+		l.hold = true
+		const n = 3
+		for range n {
+			p.send(produce(9, "t", 0, batch(t, record.None, "x")))
+		}
+		p.send(last)
+		for l.waiting() < n {
+			time.Sleep(time.Millisecond)
+		}
+		l.release()
+		for i := range int32(n) {
+			a := kmsg.NewPtrProduceResponse()
+			a.SetVersion(9)
+			if p.receive(a, i+1); a.Topics[0].Partitions[0].BaseOffset != int64(i) {
+				t.Fatalf("before %T, produce %d: %+v", last, i, a)
+			}
+		}
 	}
 }

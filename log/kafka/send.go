@@ -37,6 +37,8 @@ const (
 	maxTLSWriteBytes = 16 << 10
 	// maxUnsentBytes bounds the unsent data that the kernel buffers for a connection.
 	maxUnsentBytes = 1 << 20
+	// maxGatheredBytes is the size at which gathered answers are sent, even if more are ready.
+	maxGatheredBytes = 4 << 10
 )
 
 // send writes one response: length, correlation id, tagged fields of the header in flexible versions, body.
@@ -54,6 +56,12 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 	}
 	size := len(head) + a.bytes()
 	binary.BigEndian.PutUint32(head, uint32(size-4))
+	if r.produce != nil && size <= maxGatheredBytes {
+		return c.gather(head)
+	}
+	if err := c.sendGathered(); err != nil {
+		return err
+	}
 	// The client must read at 1 MiB/s or more, after an allowance for stalls.
 	end := clock.System{}.Now().Add(stallTimeout + time.Duration(size>>20)*time.Second)
 	if a.body == nil {
@@ -80,6 +88,26 @@ func (c *conn) send(ctx context.Context, r *request, a answer) error {
 		}
 	}
 	return nil
+}
+
+// gather holds the answer to a Produce back. One sync settles several requests of a connection, and one write of all their answers wakes the
+// client once. The writer calls sendGathered before it waits for anything.
+func (c *conn) gather(response []byte) error {
+	c.gathered = append(c.gathered, response...)
+	if len(c.gathered) < maxGatheredBytes {
+		return nil
+	}
+	return c.sendGathered()
+}
+
+func (c *conn) sendGathered() error {
+	if len(c.gathered) == 0 {
+		return nil
+	}
+	c.net.SetWriteDeadline(clock.System{}.Now().Add(stallTimeout))
+	_, err := c.net.Write(c.gathered)
+	c.gathered = c.gathered[:0]
+	return err
 }
 
 // releaseFetch releases the memory and the file sections that a fetch holds.
