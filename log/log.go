@@ -85,6 +85,20 @@ type PartitionBatch struct {
 	// BaseOffset and Records are set by the log: the first offset, and how many offsets the batches take.
 	BaseOffset int64
 	Records    int32
+	// Decompressed is nil unless Produce has kept the records that it has decompressed: see Readable. It is never stored.
+	Decompressed *Decompressed
+}
+
+// Decompressed is a compressed record batch, and the same batch without compression.
+type Decompressed struct{ Of, Batch []byte }
+
+// Readable returns batches with the headers and records of Batch, for a caller that reads the records. They need no decompression if Produce
+// has done that already, and Batch was not replaced since.
+func (b *PartitionBatch) Readable() []byte {
+	if d := b.Decompressed; d != nil && len(d.Of) == len(b.Batch) && &d.Of[0] == &b.Batch[0] {
+		return d.Batch
+	}
+	return b.Batch
 }
 
 // Expect is a condition of an append, checked in the same step that orders it, against everything ordered before. An append

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -16,6 +17,10 @@ import (
 type Hooks struct {
 	// Throttle, if set, precedes the hooks of every produced append. It is set before the log runs.
 	Throttle log.AdmissionHook
+	// DecompressedBytes, if set, lets Produce fill log.PartitionBatch.Decompressed for topics with a hook, and returns how much memory that may
+	// take now. The log must then write offsets and times into both forms of a batch. It is set before the log runs.
+	DecompressedBytes func() int64
+	decompressed      atomic.Int64 // the bytes that calls of Produce hold
 
 	mu struct {
 		sync.RWMutex
@@ -118,7 +123,9 @@ func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Tick
 	if a.Txn != 0 || a.Bulk {
 		return nil, errs.New(errs.Denied, "%w: only SQL commits a transaction with an append", log.ErrInvalidRecord)
 	}
-	hooks, err := h.prepare(l, &a)
+	room := &decompressedRoom{limit: h.DecompressedBytes, total: &h.decompressed}
+	defer room.release()
+	hooks, err := h.prepare(l, &a, room)
 	if err != nil {
 		return nil, err
 	}
@@ -135,14 +142,14 @@ func (h *Hooks) admit(ctx context.Context, l log.Log, a log.Append, hooks []log.
 		if !errors.Is(err, errHookChanged) {
 			return ticket, err
 		}
-		if hooks, err = h.prepare(l, &a); err != nil {
+		if hooks, err = h.prepare(l, &a, new(decompressedRoom)); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // prepare replaces each batch of an append by the form in which it is stored, and returns the hooks of its topics.
-func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ error) {
+func (h *Hooks) prepare(l log.Log, a *log.Append, room *decompressedRoom) (hooks []log.AdmissionHook, _ error) {
 	a.HookVersion = h.version()
 	var hooked []log.TopicID
 	for i := range len(a.Batches) - a.Own {
@@ -155,11 +162,13 @@ func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ 
 			return nil, errs.New(errs.Denied, "%w: %s is internal: clients may only read it", log.ErrInvalidTopic, topic.Name)
 		}
 		hook := h.Get(topic.ID)
-		stored, err := inspect(&topic, pb.Batch, a.Arrived, hook != nil)
-		if err != nil {
+		hookRoom := room
+		if hook == nil {
+			hookRoom = nil
+		}
+		if err := inspect(&topic, pb, a.Arrived, hookRoom); err != nil {
 			return nil, err
 		}
-		pb.Batch = stored
 		if hook != nil && !slices.Contains(hooked, topic.ID) {
 			hooks, hooked = append(hooks, hook), append(hooked, topic.ID)
 		}

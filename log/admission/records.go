@@ -42,15 +42,21 @@ type inspection struct {
 	codec    record.Codec
 	hasCodec bool
 
+	// room, unless it is nil, grants the memory for decompressed: the batch without its compression.
+	room         *decompressedRoom
+	decompressed []byte
+
 	records  int // in the batches so far
 	faults   log.RecordErrors
 	misdated bool // one of the faults is a timestamp
 }
 
-// inspect reads every record of the batches in p, and returns the batches as they are to be stored: with the true maximum timestamp, and
-// in the topic's compression. It may change p. arrived is when a Kafka client sent the batches, or zero if their timestamps are not limited.
-// hooked says that the topic has an admission hook.
-func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, error) {
+// inspect reads every record of the batches in pb, and replaces them by the batches as they are to be stored: with the true maximum
+// timestamp, and in the topic's compression. It may change their bytes. arrived is when a Kafka client sent the batches, or zero if their
+// timestamps are not limited. hooked is nil unless the topic has an admission hook. Its records are then read again, so inspect keeps what it
+// has decompressed, if there is room.
+func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, hooked *decompressedRoom) error {
+	p := pb.Batch
 	in := inspection{topic: *t, now: arrived.UnixMilli()}
 	_, in.compacted = t.Cleanup()
 	in.codec, in.hasCodec = codecs[t.Setting("compression.type")]
@@ -61,7 +67,7 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	// Submit verifies the CRC. It must be verified earlier if a hook will see the records, or if recompression could hide damage under a new
 	// CRC.
 	parse := record.ParseUnverified
-	if hooked || in.hasCodec {
+	if hooked != nil || in.hasCodec {
 		parse = record.Parse
 	}
 	var stored []byte // nil until a batch is recompressed
@@ -71,12 +77,16 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 			err = checkHeader(t, &b)
 		}
 		if err != nil {
-			return nil, err
+			return err
+		}
+		// Kafka's clients send one batch for a partition. The records of a transaction are read back from the log when it commits.
+		if len(b.Bytes) == len(p) && !b.Transactional() {
+			in.room = hooked
 		}
 		recompressed, err := in.readBatch(b)
 		switch {
 		case err != nil:
-			return nil, err
+			return err
 		case recompressed != nil && stored == nil:
 			done := len(p) - len(rest)
 			stored = append(p[:done:done], recompressed...)
@@ -89,18 +99,26 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	}
 	switch {
 	case in.misdated:
-		return nil, errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidTimestamp, t.Name, in.faults)
+		return errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidTimestamp, t.Name, in.faults)
 	case in.faults != nil:
-		return nil, errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidRecord, t.Name, in.faults)
+		return errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidRecord, t.Name, in.faults)
 	case stored != nil:
-		return stored, nil
+		pb.Batch = stored
 	}
-	return p, nil
+	pb.Decompressed = nil
+	if in.decompressed != nil {
+		pb.Decompressed = &log.Decompressed{Of: pb.Batch, Batch: in.decompressed}
+	}
+	return nil
 }
 
 // Stored checks a client's batches as Produce does, for a caller that submits them itself, and returns the form in which they are stored.
 func Stored(t *log.Topic, batches []byte) ([]byte, error) {
-	return inspect(t, batches, time.Time{}, false)
+	pb := log.PartitionBatch{Batch: batches}
+	if err := inspect(t, &pb, time.Time{}, nil); err != nil {
+		return nil, err
+	}
+	return pb.Batch, nil
 }
 
 // timeLimit returns one of the two limits on timestamps. Kafka before 4.0 has one setting for both directions. That setting applies if
@@ -145,7 +163,13 @@ func (in *inspection) readBatch(b record.Batch) (recompressed []byte, err error)
 		it.Release(keptBuffer)
 		decompressors <- it
 	}()
-	return in.readWith(it, b)
+	recompressed, err = in.readWith(it, b)
+	isStoredCompressed := !in.hasCodec || in.codec != record.None
+	if err == nil && in.faults == nil && isStoredCompressed && in.room != nil && in.room.take(it.UncompressedSize()) {
+		const noLevel = 0
+		in.decompressed, err = it.Recompress(nil, record.None, noLevel)
+	}
+	return recompressed, err
 }
 
 func (in *inspection) readWith(it *record.Iterator, b record.Batch) (recompressed []byte, err error) {

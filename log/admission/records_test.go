@@ -83,11 +83,12 @@ func TestStoredBatch(t *testing.T) {
 				record.SetMaxTimestamp(first, claimed)
 				p := slices.Concat(timed(t, record.Gzip, 30), first, timed(t, record.None, 30))
 				want, _ := contents(t, p)
-				stored, err := inspect(&log.Topic{Config: config}, p, time.UnixMilli(30), false)
+				stored := log.PartitionBatch{Batch: p}
+				err := inspect(&log.Topic{Config: config}, &stored, time.UnixMilli(30), nil)
 				if err != nil {
 					t.Fatal(config, codec, claimed, err)
 				}
-				got, headers := contents(t, stored)
+				got, headers := contents(t, stored.Batch)
 				if !slices.Equal(got, want) {
 					t.Fatalf("%v, %v: stored %q, want %q", config, codec, got, want)
 				}
@@ -130,7 +131,7 @@ func TestRefusedRecords(t *testing.T) {
 		"too large once decompressed": {map[string]string{"compression.type": "uncompressed", "max.message.bytes": "250"}, timed(t, record.Zstd, now, now, now),
 			log.ErrTooLarge, nil},
 	} {
-		if _, err := inspect(&log.Topic{Config: c.config}, c.batch, time.UnixMilli(now), false); !errors.Is(err, c.want) || !slices.Equal(indexes(err), c.indexes) {
+		if err := inspect(&log.Topic{Config: c.config}, &log.PartitionBatch{Batch: c.batch}, time.UnixMilli(now), nil); !errors.Is(err, c.want) || !slices.Equal(indexes(err), c.indexes) {
 			t.Errorf("%s: %v with the records %v, want %v with %v", name, err, indexes(err), c.want, c.indexes)
 		}
 	}
@@ -145,7 +146,7 @@ func BenchmarkInspect(b *testing.B) {
 	p, _ := builder.Build()
 	b.SetBytes(int64(len(p)))
 	for b.Loop() {
-		if _, err := inspect(&log.Topic{}, p, time.UnixMilli(1), false); err != nil {
+		if err := inspect(&log.Topic{}, &log.PartitionBatch{Batch: p}, time.UnixMilli(1), nil); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -108,7 +108,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if err := b.prepareConditions(ctx, it, a.Expect); err != nil {
 		return nil, err
 	}
-	size := it.size
+	size := it.budgeted()
 	if err := b.budget.acquire(ctx, size); err != nil {
 		return nil, err
 	}
@@ -117,8 +117,8 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		b.budget.release(size)
 		return ticket, err
 	}
-	if it.size != size { // The append has shrunk, because the sequencer has removed batches that an idempotent producer had already written.
-		b.budget.release(size - it.size)
+	if it.budgeted() != size { // The append has shrunk, because the sequencer has removed batches that an idempotent producer had already written.
+		b.budget.release(size - it.budgeted())
 	}
 	return ticket, nil
 }
@@ -126,6 +126,14 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 // Produce implements log.Log. It submits an append after passing it through the admission hooks of its topics, which may refuse it.
 func (b *Broker) Produce(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	return b.hooks.Produce(ctx, b, a)
+}
+
+// decompressedBytes is admission.Hooks.DecompressedBytes. While the reader in log order is behind the tail, it would not get those batches.
+func (b *Broker) decompressedBytes() int64 {
+	if b.durable.isReaderBehind.Load() {
+		return 0
+	}
+	return b.durable.keep
 }
 
 // Admit implements log.Log. It sets the hook that intercepts each Produce to a topic, or removes the hook if it is nil.

@@ -184,7 +184,7 @@ func (b *Broker) revert(items []*item, cause error) {
 
 func (b *Broker) refuse(items []*item, cause error) {
 	for _, it := range items {
-		b.budget.release(it.size)
+		b.budget.release(it.budgeted())
 		it.complete(cause)
 	}
 }

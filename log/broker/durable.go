@@ -21,6 +21,8 @@ type durable struct {
 	damages damages
 	keep    int64        // appends that are already in segments are evicted while the tail exceeds this many bytes
 	repairs atomic.Int64 // counts the rebuilds of indexes of aborted transactions, so that abortedIn can detect one
+	// isReaderBehind is set if the last ReadFrom had to read from the segments.
+	isReaderBehind atomic.Bool
 
 	mu struct {
 		sync.RWMutex
@@ -39,6 +41,8 @@ type tailEntry struct {
 	entry log.Entry
 	parts []batchInfo
 	size  int64 // bytes of its batches
+	// budgeted also counts their decompressed forms.
+	budgeted int64
 }
 
 // entryMemory and batchMemory estimate the overhead in memory, in bytes, of a cached append and of each of its batches.
@@ -48,7 +52,7 @@ const (
 )
 
 func (e *tailEntry) memory() int64 {
-	return e.size + entryMemory + int64(len(e.entry.Batches))*batchMemory
+	return e.budgeted + entryMemory + int64(len(e.entry.Batches))*batchMemory
 }
 
 // partitionView has the two places from which a partition is read: its segments on disk, and its newest batches, which are cached in memory.
@@ -82,7 +86,7 @@ func (d *durable) commit(items []*item) {
 		if !it.isAppend() {
 			continue
 		}
-		e := tailEntry{it.entry, it.parts, it.size}
+		e := tailEntry{it.entry, it.parts, it.size, it.budgeted()}
 		d.mu.tail = append(d.mu.tail, e)
 		d.mu.bytes += e.memory()
 		for i := range it.entry.Batches {

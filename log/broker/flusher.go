@@ -312,7 +312,7 @@ func (f *flusher) write(entries []tailEntry) error {
 	}
 	size := int64(0)
 	for i := range entries {
-		size += entries[i].size
+		size += entries[i].budgeted
 		// An append at or below f.appended was added by an earlier attempt, which then failed.
 		if sequence := entries[i].entry.Position.Sequence; sequence > f.appended {
 			if err := f.add(&entries[i]); err != nil {
@@ -368,7 +368,7 @@ func (f *flusher) addCopy(it *item) error {
 		f.copies = append(f.copies, pb.Batch...)
 		pb.Batch = f.copies[from:]
 	}
-	if err := f.add(&tailEntry{it.entry, it.parts, it.size}); err != nil {
+	if err := f.add(&tailEntry{entry: it.entry, parts: it.parts}); err != nil {
 		return err
 	}
 	f.appended, f.refs = it.entry.Position.Sequence, f.refs[:0]

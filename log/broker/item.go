@@ -26,8 +26,10 @@ type item struct {
 	// Kafka cluster can contain such appends.
 	restored bool
 	size     int64
-	largest  int // bytes of the largest record batch
-	ticket   *log.Ticket
+	// decompressed is the memory of the batches' decompressed forms, which the budget counts beside size.
+	decompressed int64
+	largest      int // bytes of the largest record batch
+	ticket       *log.Ticket
 }
 
 // batchInfo is what the log has parsed or learned of one log.PartitionBatch of an append.
@@ -70,6 +72,9 @@ func (it *item) complete(err error) {
 	}
 }
 
+// budgeted returns the bytes that the item holds of the budget.
+func (it *item) budgeted() int64 { return it.size + it.decompressed }
+
 func (it *item) isAppend() bool { return it.entry.Position.Sequence != 0 }
 
 // parseAppend parses the batches of a and checks everything about them that does not depend on the log's state.
@@ -92,6 +97,9 @@ func parseAppend(a log.Append) (*item, error) {
 		}
 		// The maximum timestamps in the headers of a new append are trusted, so its records need not be read again to verify them.
 		it.parts[i].checked = true
+		if d := a.Batches[i].Decompressed; d != nil {
+			it.decompressed += int64(len(d.Batch))
+		}
 	}
 	return it, nil
 }
@@ -178,19 +186,29 @@ func (it *item) assignPosition(s *state, now int64) {
 		if t := s.topics.ByID[pb.Partition.Topic]; t != nil {
 			appendTime = t.Config["message.timestamp.type"] == "LogAppendTime"
 		}
-		for rest := pb.Batch; len(rest) > 0; {
-			b, _ := record.ParseHeader(rest)
-			record.SetBaseOffset(rest, next)
-			record.SetLeaderEpoch(rest, int32(s.term))
-			if appendTime {
-				it.parts[i].maxTimestamp = now / 1e6
-				record.SetLogAppendTime(b.Bytes, now/1e6)
-			}
-			next += int64(b.Offsets())
-			rest = rest[len(b.Bytes):]
+		if appendTime {
+			it.parts[i].maxTimestamp = now / 1e6
 		}
+		if pb.Decompressed != nil {
+			stampHeaders(pb.Decompressed.Batch, next, int32(s.term), appendTime, now/1e6)
+		}
+		next = stampHeaders(pb.Batch, next, int32(s.term), appendTime, now/1e6)
 		if placed != nil {
 			placed[pb.Partition] = next
 		}
 	}
+}
+
+// stampHeaders numbers batches from the offset next on, and returns the offset after them. It also sets their leader epoch, and their time to
+// ms if appendTime is set.
+func stampHeaders(batches []byte, next int64, epoch int32, appendTime bool, ms int64) int64 {
+	for b := range record.Batches(batches) { // Submit has parsed them.
+		record.SetBaseOffset(b.Bytes, next)
+		record.SetLeaderEpoch(b.Bytes, epoch)
+		if appendTime {
+			record.SetLogAppendTime(b.Bytes, ms)
+		}
+		next += int64(b.Offsets())
+	}
+	return next
 }

@@ -154,7 +154,9 @@ func (b *Broker) ReadFrom(ctx context.Context, after log.Position, maxBytes int)
 			return nil, errs.New(errs.NotFound, "%w: position %v is not in this log's history", log.ErrHistoryRemoved, after)
 		}
 		if after.Sequence < d.mu.state.sequence {
-			if len(d.mu.tail) > 0 && after.Sequence+1 >= d.mu.tail[0].entry.Position.Sequence {
+			isInTail := len(d.mu.tail) > 0 && after.Sequence+1 >= d.mu.tail[0].entry.Position.Sequence
+			d.isReaderBehind.Store(!isInTail)
+			if isInTail {
 				out := d.tailFromLocked(after.Sequence+1, maxBytes)
 				d.mu.RUnlock()
 				return out, nil

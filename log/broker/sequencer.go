@@ -175,7 +175,7 @@ func (q *sequencer) transact(l *leadership, b *budget, a log.Append, decide func
 		}
 		it.events, it.encoded = events, encodeEvents(events)
 		// The memory is taken even beyond the budget's limit, because waiting for it would block the sequencer's lock.
-		b.forceAcquire(it.size)
+		b.forceAcquire(it.budgeted())
 		it.assignPosition(s, now)
 	}
 	it.ticket = log.NewTicket(log.Appended{Position: it.entry.Position, Time: it.entry.Time})

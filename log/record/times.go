@@ -46,6 +46,9 @@ func (it *Iterator) Recompress(dst []byte, c Codec, level int) ([]byte, error) {
 	return dst, nil
 }
 
+// UncompressedSize returns the size that the iterator's batch has without compression.
+func (it *Iterator) UncompressedSize() int { return HeaderSize + len(it.body) }
+
 // Release drops the iterator's references to a batch, and its buffer if that has grown beyond keep bytes.
 func (it *Iterator) Release(keep int) {
 	buffer := it.buffer

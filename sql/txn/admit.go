@@ -158,7 +158,7 @@ func (in *admission) decode(p *relationBatch) error {
 		if r.Kind == catalog.Table && !r.Constrained() {
 			decode = codec.DecodeEncoded
 		}
-		p.rows, err = decode(b.Batch, ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, max(in.seq.o.Memory.Limit(), minBatchMemory)-in.decodedBytes)
+		p.rows, err = decode(b.Readable(), ingest.Place{Topic: r.Topic, Partition: b.Partition.Index}, max(in.seq.o.Memory.Limit(), minBatchMemory)-in.decodedBytes)
 	}
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (in *admission) decode(p *relationBatch) error {
 	}
 	p.rowsAreFinal = r.Kind == catalog.Table && codec.Final(p.rows)
 	if r.Events != nil {
-		if p.events, err = codec.Events(b.Batch, p.rows); err != nil {
+		if p.events, err = codec.Events(b.Readable(), p.rows); err != nil {
 			return refuse(err)
 		}
 		for _, e := range p.events {

@@ -70,7 +70,7 @@ func (d *decoders) decodeAhead(o *tick.Options, snap *catalog.Snapshot, entries 
 		for _, b := range e.Effective() {
 			// A keyed stream (Events) is left out, because applyKeyedStreamBatch decodes its batches row by row.
 			if rel, ok := d.snap.ByTopic(b.Partition.Topic); ok && rel.Kind == catalog.Stream && rel.Events == nil && b.Records >= minPooledBatch {
-				one := &decodedBatch{rel: rel, batch: b.Batch, place: ingest.Place{Topic: rel.Topic, Partition: b.Partition.Index, Position: e.Position}}
+				one := &decodedBatch{rel: rel, batch: b.Readable(), place: ingest.Place{Topic: rel.Topic, Partition: b.Partition.Index, Position: e.Position}}
 				d.decoded[batchID{b.Partition, b.BaseOffset}] = one
 				batches = append(batches, one)
 				records += int(b.Records)
@@ -116,7 +116,7 @@ func (a *Applier) decodeStream(rel *catalog.Relation, b log.PartitionBatch) (fau
 		return ahead.faults, ahead.retried, nil
 	}
 	reader := a.readerOf(rel)
-	faults, err = reader.DecodeColumns(a.changesOf(rel).Rows, b.Batch, a.placeOfBatch(b))
+	faults, err = reader.DecodeColumns(a.changesOf(rel).Rows, b.Readable(), a.placeOfBatch(b))
 	if c, ok := reader.(*ingest.Codec); ok {
 		retried = c.Retried()
 	}
@@ -138,7 +138,7 @@ func (a *Applier) limitDecoders(entries []log.Entry) {
 	for i := range entries {
 		a.decodedBytes += sumRecords(&entries[i], a.widths.of)
 		for _, b := range entries[i].Batches {
-			a.decodedBytes += int64(len(b.Batch))
+			a.decodedBytes += int64(len(b.Readable()))
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 // applyKeyedStreamBatch applies a record batch of a keyed stream. It adds the events to the tick, as for any stream, and also writes them to
 // the heap, as for a table.
 func (a *Applier) applyKeyedStreamBatch(rel *catalog.Relation, b log.PartitionBatch) error {
-	d, err := a.readerOf(rel).Decode(b.Batch, a.placeOfBatch(b))
+	d, err := a.readerOf(rel).Decode(b.Readable(), a.placeOfBatch(b))
 	if err != nil {
 		return err
 	}

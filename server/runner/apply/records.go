@@ -235,7 +235,7 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 		return nil
 	}
 	if d == nil {
-		if d, err = a.readerOf(rel).Decode(b.Batch, a.placeOfBatch(b)); err != nil {
+		if d, err = a.readerOf(rel).Decode(b.Readable(), a.placeOfBatch(b)); err != nil {
 			return err
 		}
 	} else {
