@@ -34,6 +34,9 @@ const (
 	spareFiles = 2 * checkpointFiles
 	// batchWork is the fixed cost of replaying one batch, expressed as the bytes that could be replayed in the same time.
 	batchWork = 512
+	// uncachedWork is the further cost of replaying a byte that is not in the page cache. It shortens the replay by making checkpoints more
+	// frequent, which costs little, because segments that are written past the cache are on the disk already.
+	uncachedWork = 3
 )
 
 // replayWork estimates the cost of replaying an append at a restart, in bytes.
@@ -146,13 +149,14 @@ func (b *Broker) startPreparedCheckpoint() {
 		c.waiters = waiters
 		b.flusher.queueCheckpoint(c)
 		b.replayBacklog.Store(0)
+		b.flusher.uncachedBacklog.Store(0)
 		b.publishing.Unlock()
 	}
 	b.checkpointIfDue()
 }
 
 func (b *Broker) checkpointIfDue() {
-	if b.replayBacklog.Load() >= checkpointFiles*int64(b.opts.JournalFileSize) {
+	if b.replayBacklog.Load()+uncachedWork*b.flusher.uncachedBacklog.Load() >= checkpointFiles*int64(b.opts.JournalFileSize) {
 		b.requestCheckpoint()
 	}
 }

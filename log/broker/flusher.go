@@ -93,6 +93,10 @@ type flusher struct {
 	obsolete []func() error
 	// removals counts the times that segments were removed or rewritten.
 	removals atomic.Uint64
+	// uncachedBacklog counts the bytes that segments have written past the page cache since the last checkpoint. isBypassingCache is set if
+	// that holds for most bytes of the last step.
+	uncachedBacklog  atomic.Int64
+	isBypassingCache atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -310,9 +314,9 @@ func (f *flusher) write(entries []tailEntry) error {
 	if err := f.refreshSettings(); err != nil {
 		return err
 	}
-	size := int64(0)
+	var size, budgeted int64
 	for i := range entries {
-		size += entries[i].budgeted
+		size, budgeted = size+entries[i].size, budgeted+entries[i].budgeted
 		// An append at or below f.appended was added by an earlier attempt, which then failed.
 		if sequence := entries[i].entry.Position.Sequence; sequence > f.appended {
 			if err := f.add(&entries[i]); err != nil {
@@ -321,11 +325,14 @@ func (f *flusher) write(entries []tailEntry) error {
 			f.appended, f.refs = sequence, f.refs[:0]
 		}
 	}
-	if err := f.flush(); err != nil {
+	uncached, err := f.flush()
+	if err != nil {
 		return err
 	}
+	f.uncachedBacklog.Add(uncached)
+	f.isBypassingCache.Store(uncached > size/2)
 	f.durable.setFlushed(entries[len(entries)-1].entry.Position.Sequence)
-	f.budget.release(size)
+	f.budget.release(budgeted)
 	return nil
 }
 
@@ -375,7 +382,7 @@ func (f *flusher) addCopy(it *item) error {
 	if len(f.copies) <= flushBytes {
 		return nil
 	}
-	if err := f.flush(); err != nil {
+	if _, err := f.flush(); err != nil {
 		return err
 	}
 	f.copies = f.copies[:0]
@@ -403,12 +410,12 @@ func (f *flusher) addKeys(pb *log.PartitionBatch, sequence uint64) error {
 }
 
 // flush writes out the buffers of the key index, the segments and the commit index, so that readers see their contents. The commit index comes
-// last, because it points into the segments.
-func (f *flusher) flush() error {
+// last, because it points into the segments. It returns how many bytes have bypassed the page cache.
+func (f *flusher) flush() (uncached int64, err error) {
 	if b := f.keyBatch; b != nil {
 		f.keyBatch = nil
 		if err := b.Commit(); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	// The stores that wait for the disk do so together.
@@ -419,18 +426,19 @@ func (f *flusher) flush() error {
 		}
 	}
 	if err := workers.EachOn(min(maxConcurrentSyncs, len(waiting)), len(waiting), func(_, i int) error { return waiting[i].Flush() }); err != nil {
-		return err
+		return 0, err
 	}
 	for p, store := range f.touched {
 		if err := store.Flush(); err != nil {
-			return err
+			return 0, err
 		}
 		if err := f.flushAborted(p, store); err != nil {
-			return err
+			return 0, err
 		}
+		uncached += store.TakeUncached()
 	}
 	clear(f.touched)
-	return f.commits.Flush()
+	return uncached, f.commits.Flush()
 }
 
 // store returns the partition's segments. It creates the store at the partition's first batch.

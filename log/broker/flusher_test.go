@@ -168,3 +168,19 @@ func TestFlushesWhileFilesAreRemoved(t *testing.T) {
 		})
 	}
 }
+
+// A replay reads what has bypassed the page cache from the disk, so a checkpoint comes after fewer such bytes.
+func TestUncachedBytesBringTheCheckpointForward(t *testing.T) {
+	const fileSize = 2 << 20
+	b, _ := start(t, Options{Dir: t.TempDir(), JournalFileSize: fileSize, CleanInterval: time.Hour})
+	topic := logtest.CreateTopic(t, b, "t", 1, nil)
+	const size = 600_000
+	for range checkpointFiles * fileSize / 2 / size {
+		commit(t, b, oneBatch(topic, logtest.Batch(t, 1, strings.Repeat("x", size))))
+	}
+	eventually(t, "a checkpoint is saved", func() (saved bool) {
+		commit(t, b, oneBatch(topic, logtest.Batch(t, 1, "small")))
+		_ = b.flusher.runLocked(func() error { saved = b.flusher.snapshotNumber > 0; return nil })
+		return saved
+	})
+}

@@ -144,7 +144,7 @@ func recoverLog(opts Options, dirs directories) (_ *Broker, err error) {
 // endReplay finishes recovery. It flushes the replayed appends so that they can be read, disposes of the files that the replay has not reused, and
 // creates the sequencer with a copy of the recovered state.
 func (b *Broker) endReplay() error {
-	if err := b.flusher.flush(); err != nil {
+	if _, err := b.flusher.flush(); err != nil {
 		return err
 	}
 	for _, store := range b.flusher.stores {

@@ -238,7 +238,7 @@ func (r *restorer) finish(h log.History, from journal.Place) (log.Position, erro
 	s.history, s.history.Properties = h, nil
 	// The transactions that were aborted above are only in memory. touchAborted makes the flush write them to their indexes on disk.
 	b.flusher.touchAborted()
-	if err := b.flusher.flush(); err != nil {
+	if _, err := b.flusher.flush(); err != nil {
 		return log.Position{}, err
 	}
 	b.durable.mu.flushed = s.sequence

@@ -68,7 +68,7 @@ type Journal struct {
 	opts      Options
 	file      vfs.File
 	appender  *appender.Appender // of file
-	cached    bool               // entries are read back, so they go through the page cache
+	uncached  bool               // see BypassCache
 	header    fileHeader
 	end       Place
 	synced    Place // what Sync made durable
@@ -95,6 +95,10 @@ func parseName(name string) (number uint64, ok bool) {
 
 // End is the place after the last written entry.
 func (j *Journal) End() Place { return j.end }
+
+// BypassCache says whether the next large entries are written past the page cache, which costs less. The next Open then reads them from the
+// disk. A Log never does that, because members that lag get their entries from its files.
+func (j *Journal) BypassCache(on bool) { j.uncached = on }
 
 // MaxPayload returns the recommended limit of a payload: half a file, so that one large entry does not leave a file nearly empty. Write
 // accepts larger payloads, and extends a file beyond FileSize for one that does not fit.
@@ -145,7 +149,7 @@ func (j *Journal) write(h entryHeader, pieces iter.Seq[[]byte]) error {
 
 // put writes an entry and returns its CRC. The CRC is not written before the entry's last byte, and until then the entry looks torn.
 func (j *Journal) put(h entryHeader, pieces iter.Seq[[]byte]) (crc uint32, err error) {
-	w, size := j.appender.Begin(j.file, j.end.Offset, j.cached), int64(0)
+	w, size := j.appender.Begin(j.file, j.end.Offset, !j.uncached), int64(0)
 	for p := range pieces {
 		covered := p
 		if size == 0 {
@@ -205,7 +209,7 @@ func (j *Journal) preallocate(end int64) error {
 	target := min((end+fillStep-1)/fillStep*fillStep, int64(j.opts.FileSize))
 	filler := appender.New(j.opts.FS, name)
 	defer filler.Rest()
-	w := filler.Begin(j.file, from, j.cached)
+	w := filler.Begin(j.file, from, !j.uncached)
 	for left := target - from; left > 0; left -= int64(len(zeros)) {
 		_, _ = w.Write(zeros[:min(left, int64(len(zeros)))]) // Finish returns the error.
 	}

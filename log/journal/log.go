@@ -84,7 +84,6 @@ func OpenLog(opts Options, from Start, keep limit.Bytes) (*Log, error) {
 	if from.Place.File == 0 {
 		l.mu.start = Place{File: j.mu.first, Offset: fileHeaderSize, Index: from.Index + 1}
 	}
-	j.cached = true // Members that lag get their entries from the files.
 	l.journal, l.keepFiles = j, uint64((keep+j.opts.FileSize-1)/j.opts.FileSize)
 	l.mu.dropBefore(j.reclaim(l.keepFiles))
 	return l, nil

@@ -66,6 +66,7 @@ func TestTornWritesKeepAcknowledgedEntries(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Fatalf("%d entries differ from the %d acknowledged ones", len(got), len(want))
 		}
+		j.BypassCache(true)
 		for disk.left = random.IntN(8); ; want = append(want, torn) {
 			torn = strings.Repeat(string(rune('a'+len(want)%26)), sizes[random.IntN(len(sizes))]+random.IntN(5000))
 			if err = j.Write(1, entry(torn)); errors.Is(err, errPowerCut) {

@@ -76,6 +76,8 @@ func ReadAhead(opts Options, at Place, p []byte, sum uint32) error {
 	if err == nil {
 		defer f.Close()
 		_, err = io.ReadFull(io.NewSectionReader(f, int64(at.Position), int64(len(p))), p)
+		// These bytes have bypassed the page cache, and the journal is likely to refer to the next ones too.
+		_ = f.Prefetch(int64(at.Position)+int64(len(p)), 4*int64(len(p)))
 	}
 	for rest := p; len(rest) > 0 && err == nil; {
 		_, rest, err = record.Parse(rest)

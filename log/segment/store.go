@@ -76,6 +76,7 @@ type Store struct {
 	pending     [][]byte
 	pendingSize int64
 	demand      appender.Demand // of the consumers that read the files
+	uncached    int64           // see TakeUncached
 	size        int64           // of the last segment, pending included
 	end         int64           // offset after the last appended batch
 	newFiles    bool            // directory entries to sync
@@ -214,6 +215,9 @@ func (s *Store) write(batches [][]byte, at int64) error {
 	if err != nil {
 		return err
 	}
+	if s.bypassesCache(n) {
+		s.uncached += n
+	}
 	s.demand.NoteWrite(n)
 	s.markDirty(f)
 	return nil
@@ -224,8 +228,16 @@ func (s *Store) write(batches [][]byte, at int64) error {
 func (s *Store) ExpectReads() { s.demand.NoteRead() }
 
 // FlushWaits reports whether the next Flush is likely to wait for the disk.
-func (s *Store) FlushWaits() bool {
-	return s.pendingSize >= appender.LeastDirect && !s.demand.WantsCache()
+func (s *Store) FlushWaits() bool { return s.bypassesCache(s.pendingSize) }
+
+func (s *Store) bypassesCache(size int64) bool {
+	return size >= appender.LeastDirect && !s.demand.WantsCache()
+}
+
+// TakeUncached returns how many bytes were written past the page cache since the last call.
+func (s *Store) TakeUncached() (n int64) {
+	n, s.uncached = s.uncached, 0
+	return n
 }
 
 func (s *Store) markDirty(f *file) {
