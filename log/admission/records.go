@@ -42,9 +42,7 @@ type inspection struct {
 	codec    record.Codec
 	hasCodec bool
 
-	// room, unless it is nil, grants the memory for decompressed: the batch without its compression.
-	room         *decompressedRoom
-	decompressed []byte
+	decompressed []byte // the only batch without its compression, if it is kept
 
 	records  int // in the batches so far
 	faults   log.RecordErrors
@@ -80,10 +78,11 @@ func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, hooked *de
 			return err
 		}
 		// Kafka's clients send one batch for a partition. The records of a transaction are read back from the log when it commits.
-		if len(b.Bytes) == len(p) && !b.Transactional() {
-			in.room = hooked
+		room := hooked
+		if len(b.Bytes) < len(p) || b.Transactional() {
+			room = nil
 		}
-		recompressed, err := in.readBatch(b)
+		recompressed, err := in.readBatch(b, room)
 		switch {
 		case err != nil:
 			return err
@@ -152,8 +151,8 @@ func checkSize(t *log.Topic, batch []byte) error {
 }
 
 // readBatch notes the faults of a batch's records, and corrects its header in place. It returns the batch in the topic's compression if it
-// has another one, and otherwise nil.
-func (in *inspection) readBatch(b record.Batch) (recompressed []byte, err error) {
+// has another one, and otherwise nil. It sets in.decompressed if room is not nil and has space.
+func (in *inspection) readBatch(b record.Batch, room *decompressedRoom) (recompressed []byte, err error) {
 	if b.Codec() == record.None {
 		var it record.Iterator
 		return in.readWith(&it, b)
@@ -165,7 +164,7 @@ func (in *inspection) readBatch(b record.Batch) (recompressed []byte, err error)
 	}()
 	recompressed, err = in.readWith(it, b)
 	isStoredCompressed := !in.hasCodec || in.codec != record.None
-	if err == nil && in.faults == nil && isStoredCompressed && in.room != nil && in.room.take(it.UncompressedSize()) {
+	if err == nil && in.faults == nil && isStoredCompressed && room != nil && room.take(it.UncompressedSize()) {
 		const noLevel = 0
 		in.decompressed, err = it.Recompress(nil, record.None, noLevel)
 	}
