@@ -105,6 +105,16 @@ func TestAgainstModel(t *testing.T) {
 	}
 }
 
+func TestFinishedWriterRefuses(t *testing.T) {
+	fs := vfs.NewMem()
+	file, name := create(t, fs)
+	w := New(fs, name).Begin(file, 0, false)
+	must(t, w.Finish())
+	if _, err := w.Write([]byte("late")); err == nil || w.Finish() == nil || w.FinishWith([]byte("l")) == nil {
+		t.Error("a finished Writer is still in use")
+	}
+}
+
 func TestDemand(t *testing.T) {
 	var d Demand
 	d.NoteWrite(1 << 40)

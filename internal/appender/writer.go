@@ -1,6 +1,7 @@
 package appender
 
 import (
+	"io/fs"
 	"sync"
 	"unsafe"
 
@@ -65,8 +66,11 @@ func (w *Writer) Write(p []byte) (n int, err error) {
 	return n, w.err
 }
 
-// Finish writes the rest of the bytes, and ends the Writer.
+// Finish writes the rest of the bytes, and ends the Writer. Its buffer then serves other files, so every later call fails.
 func (w *Writer) Finish() error {
+	if w.buffer == nil {
+		return fs.ErrClosed
+	}
 	a := w.appender
 	if w.err == nil && w.to > w.from {
 		w.err = w.drain()
@@ -78,14 +82,15 @@ func (w *Writer) Finish() error {
 		a.lastAt = -1
 	}
 	buffers.Put(w.buffer)
-	w.buffer = nil
-	return w.err
+	err := w.err
+	w.buffer, w.err = nil, fs.ErrClosed
+	return err
 }
 
 // FinishWith is Finish after replacing the first bytes by head, such as a checksum of the others. It writes head only with the last bytes, or
 // after them.
 func (w *Writer) FinishWith(head []byte) error {
-	if w.start >= w.base {
+	if w.err == nil && w.start >= w.base {
 		copy(w.buffer[w.start-w.base:], head)
 		return w.Finish()
 	}

@@ -24,7 +24,7 @@ type localWriter struct {
 func (w *localWriter) commit(items []*item) (n int, err error) {
 	b, term := w.broker, uint64(w.broker.LeaderEpoch())
 	w.unmarked = true
-	// Only then do checkpoints come often enough for a replay from the disk: see uncachedWork.
+	// The journal follows the segments, because only their uncached bytes bring the checkpoint forward (uncachedWork).
 	b.journal.BypassCache(b.flusher.isBypassingCache.Load())
 	if n, err = w.writeGroup(term, items); err == nil {
 		err = b.journal.Sync()
