@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 )
 
 // Hooks has the admission hooks by topic, and the hook of Kafka transactions. A hook wraps the submission of a produced append, so that SQL
@@ -17,10 +18,12 @@ import (
 type Hooks struct {
 	// Throttle, if set, precedes the hooks of every produced append. It is set before the log runs.
 	Throttle log.AdmissionHook
-	// DecompressedBytes, if set, lets Produce fill log.PartitionBatch.Decompressed for topics with a hook, and returns how much memory that may
-	// take now. The log must then write offsets and times into both forms of a batch. It is set before the log runs.
+	// DecompressedBytes, if set, lets Produce fill log.PartitionBatch.Decompressed for topics that have a hook or are IsDecoded, and
+	// returns how much memory that may take now. The log must then write offsets and times into both forms of a batch. It is set before the log runs.
 	DecompressedBytes func() int64
-	decompressed      atomic.Int64 // the bytes that calls of Produce hold
+	// IsDecoded, if set, reports whether a reader in log order decodes a topic's records. It is set before the log runs.
+	IsDecoded    func(log.TopicID) bool
+	decompressed atomic.Int64 // the bytes that calls of Produce hold
 
 	mu struct {
 		sync.RWMutex
@@ -162,11 +165,11 @@ func (h *Hooks) prepare(l log.Log, a *log.Append, room *decompressedRoom) (hooks
 			return nil, errs.New(errs.Denied, "%w: %s is internal: clients may only read it", log.ErrInvalidTopic, topic.Name)
 		}
 		hook := h.Get(topic.ID)
-		hookRoom := room
-		if hook == nil {
-			hookRoom = nil
+		readAgain := room
+		if hook == nil && !h.isDecompressedAgain(pb) {
+			readAgain = nil
 		}
-		if err := inspect(&topic, pb, a.Arrived, hookRoom); err != nil {
+		if err := inspect(&topic, pb, a.Arrived, readAgain); err != nil {
 			return nil, err
 		}
 		if hook != nil && !slices.Contains(hooked, topic.ID) {
@@ -174,6 +177,12 @@ func (h *Hooks) prepare(l log.Log, a *log.Append, room *decompressedRoom) (hooks
 		}
 	}
 	return hooks, nil
+}
+
+// isDecompressedAgain reports whether a batch is compressed, and a reader in log order will decode its records.
+func (h *Hooks) isDecompressedAgain(pb *log.PartitionBatch) bool {
+	b, err := record.ParseHeader(pb.Batch)
+	return err == nil && b.Codec() != record.None && h.IsDecoded != nil && h.IsDecoded(pb.Partition.Topic)
 }
 
 // submitThrough nests the hooks around l.Submit, the last hook outermost, and submits a through them.

@@ -51,9 +51,9 @@ type inspection struct {
 
 // inspect reads every record of the batches in pb, and replaces them by the batches as they are to be stored: with the true maximum
 // timestamp, and in the topic's compression. It may change their bytes. arrived is when a Kafka client sent the batches, or zero if their
-// timestamps are not limited. hooked is nil unless the topic has an admission hook. Its records are then read again, so inspect keeps what it
-// has decompressed, if there is room.
-func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, hooked *decompressedRoom) error {
+// timestamps are not limited. readAgain is nil unless a hook or a reader will read the records again. inspect then keeps
+// what it has decompressed, if there is room.
+func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, readAgain *decompressedRoom) error {
 	p := pb.Batch
 	in := inspection{topic: *t, now: arrived.UnixMilli()}
 	_, in.compacted = t.Cleanup()
@@ -65,7 +65,7 @@ func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, hooked *de
 	// Submit verifies the CRC. It must be verified earlier if a hook will see the records, or if recompression could hide damage under a new
 	// CRC.
 	parse := record.ParseUnverified
-	if hooked != nil || in.hasCodec {
+	if readAgain != nil || in.hasCodec {
 		parse = record.Parse
 	}
 	var stored []byte // nil until a batch is recompressed
@@ -78,7 +78,7 @@ func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, hooked *de
 			return err
 		}
 		// Kafka's clients send one batch for a partition. The records of a transaction are read back from the log when it commits.
-		room := hooked
+		room := readAgain
 		if len(b.Bytes) < len(p) || b.Transactional() {
 			room = nil
 		}

@@ -89,9 +89,9 @@ func TestBatchThatAHookReplacesIsReadAsStored(t *testing.T) {
 }
 
 func TestDecompressedBatchesAreBounded(t *testing.T) {
-	b, _ := start(t, Options{FS: vfs.NewMem(), Dir: "data", CleanInterval: time.Hour, TailBytes: limit.MiB})
+	isDecoded := func(log.TopicID) bool { return true }
+	b, _ := start(t, Options{FS: vfs.NewMem(), Dir: "data", CleanInterval: time.Hour, TailBytes: limit.MiB, IsDecoded: isDecoded})
 	topic := logtest.CreateTopic(t, b, "t", 1, nil)
-	b.Admit(topic.ID, passThrough)
 	if produceCompressed(t, b, topic, record.Zstd, 300_000).Decompressed != nil {
 		t.Error("a batch that is larger than the cache is kept")
 	}

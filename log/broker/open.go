@@ -210,7 +210,7 @@ func assemble(opts Options, dirs directories, s *state, held map[string]log.Posi
 		pins:               newPins(held),
 	}}
 	b.space.opts = &b.opts
-	b.hooks.DecompressedBytes = b.decompressedBytes
+	b.hooks.DecompressedBytes, b.hooks.IsDecoded = b.decompressedBytes, opts.IsDecoded
 	b.clock, _ = opts.Clock.(*watchedClock)
 	b.keys = newKeyIndex(opts.FS, dirs.keys)
 	b.flusher = &flusher{

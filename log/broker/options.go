@@ -56,6 +56,10 @@ type Options struct {
 	// a limit itself. Any goroutine may call it.
 	Keeps func(log.TopicID) bool
 
+	// IsDecoded reports whether a reader in log order decodes a topic's records. Produce then keeps what it has decompressed for that reader
+	// (log.PartitionBatch.Readable). Any goroutine may call it. It may be nil.
+	IsDecoded func(log.TopicID) bool `json:"-"`
+
 	// BeforeRemoval is called before DeleteRecords, retention or compaction removes records of a partition below an offset. An error
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error

@@ -88,6 +88,10 @@ func (n *Node) newSingle() *single.Mode {
 	options.HistoryStart = n.findHistoryStart
 	options.AfterPause = n.markPause
 	options.Keeps, options.Released = n.isExemptFromRetention, n.onHoldReleased
+	options.IsDecoded = func(topic log.TopicID) bool {
+		rel, _ := n.Catalog.Current().ByTopic(topic)
+		return rel.IsTableOrStream()
+	}
 	options.BeforeRemoval = func(ctx context.Context, p log.Partition, below int64) error {
 		return n.merkleTrees().BeforeRemoval(ctx, p, below)
 	}
