@@ -5,10 +5,12 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/log/record"
 )
 
 // Hooks has the admission hooks by topic, and the hook of Kafka transactions. A hook wraps the submission of a produced append, so that SQL
@@ -16,6 +18,12 @@ import (
 type Hooks struct {
 	// Throttle, if set, precedes the hooks of every produced append. It is set before the log runs.
 	Throttle log.AdmissionHook
+	// DecompressedBytes, if set, lets Produce fill log.PartitionBatch.Decompressed for topics that have a hook or are IsDecoded, and
+	// returns how much memory that may take now. The log must then write offsets and times into both forms of a batch. It is set before the log runs.
+	DecompressedBytes func() int64
+	// IsDecoded, if set, reports whether a reader in log order decodes a topic's records. It is set before the log runs.
+	IsDecoded    func(log.TopicID) bool
+	decompressed atomic.Int64 // the bytes that calls of Produce hold
 
 	mu struct {
 		sync.RWMutex
@@ -118,7 +126,9 @@ func (h *Hooks) Produce(ctx context.Context, l log.Log, a log.Append) (*log.Tick
 	if a.Txn != 0 || a.Bulk {
 		return nil, errs.New(errs.Denied, "%w: only SQL commits a transaction with an append", log.ErrInvalidRecord)
 	}
-	hooks, err := h.prepare(l, &a)
+	room := &decompressedRoom{limit: h.DecompressedBytes, total: &h.decompressed}
+	defer room.release()
+	hooks, err := h.prepare(l, &a, room)
 	if err != nil {
 		return nil, err
 	}
@@ -135,14 +145,14 @@ func (h *Hooks) admit(ctx context.Context, l log.Log, a log.Append, hooks []log.
 		if !errors.Is(err, errHookChanged) {
 			return ticket, err
 		}
-		if hooks, err = h.prepare(l, &a); err != nil {
+		if hooks, err = h.prepare(l, &a, new(decompressedRoom)); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // prepare replaces each batch of an append by the form in which it is stored, and returns the hooks of its topics.
-func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ error) {
+func (h *Hooks) prepare(l log.Log, a *log.Append, room *decompressedRoom) (hooks []log.AdmissionHook, _ error) {
 	a.HookVersion = h.version()
 	var hooked []log.TopicID
 	for i := range len(a.Batches) - a.Own {
@@ -155,16 +165,24 @@ func (h *Hooks) prepare(l log.Log, a *log.Append) (hooks []log.AdmissionHook, _ 
 			return nil, errs.New(errs.Denied, "%w: %s is internal: clients may only read it", log.ErrInvalidTopic, topic.Name)
 		}
 		hook := h.Get(topic.ID)
-		stored, err := inspect(&topic, pb.Batch, a.Arrived, hook != nil)
-		if err != nil {
+		readAgain := room
+		if hook == nil && !h.isDecompressedAgain(pb) {
+			readAgain = nil
+		}
+		if err := inspect(&topic, pb, a.Arrived, readAgain); err != nil {
 			return nil, err
 		}
-		pb.Batch = stored
 		if hook != nil && !slices.Contains(hooked, topic.ID) {
 			hooks, hooked = append(hooks, hook), append(hooked, topic.ID)
 		}
 	}
 	return hooks, nil
+}
+
+// isDecompressedAgain reports whether a batch is compressed, and a reader in log order will decode its records.
+func (h *Hooks) isDecompressedAgain(pb *log.PartitionBatch) bool {
+	b, err := record.ParseHeader(pb.Batch)
+	return err == nil && b.Codec() != record.None && h.IsDecoded != nil && h.IsDecoded(pb.Partition.Topic)
 }
 
 // submitThrough nests the hooks around l.Submit, the last hook outermost, and submits a through them.

@@ -42,15 +42,19 @@ type inspection struct {
 	codec    record.Codec
 	hasCodec bool
 
+	decompressed []byte // the only batch without its compression, if it is kept
+
 	records  int // in the batches so far
 	faults   log.RecordErrors
 	misdated bool // one of the faults is a timestamp
 }
 
-// inspect reads every record of the batches in p, and returns the batches as they are to be stored: with the true maximum timestamp, and
-// in the topic's compression. It may change p. arrived is when a Kafka client sent the batches, or zero if their timestamps are not limited.
-// hooked says that the topic has an admission hook.
-func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, error) {
+// inspect reads every record of the batches in pb, and replaces them by the batches as they are to be stored: with the true maximum
+// timestamp, and in the topic's compression. It may change their bytes. arrived is when a Kafka client sent the batches, or zero if their
+// timestamps are not limited. readAgain is nil unless a hook or a reader will read the records again. inspect then keeps
+// what it has decompressed, if there is room.
+func inspect(t *log.Topic, pb *log.PartitionBatch, arrived time.Time, readAgain *decompressedRoom) error {
+	p := pb.Batch
 	in := inspection{topic: *t, now: arrived.UnixMilli()}
 	_, in.compacted = t.Cleanup()
 	in.codec, in.hasCodec = codecs[t.Setting("compression.type")]
@@ -61,7 +65,7 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	// Submit verifies the CRC. It must be verified earlier if a hook will see the records, or if recompression could hide damage under a new
 	// CRC.
 	parse := record.ParseUnverified
-	if hooked || in.hasCodec {
+	if readAgain != nil || in.hasCodec {
 		parse = record.Parse
 	}
 	var stored []byte // nil until a batch is recompressed
@@ -71,12 +75,17 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 			err = checkHeader(t, &b)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
-		recompressed, err := in.readBatch(b)
+		// Kafka's clients send one batch for a partition. The records of a transaction are read back from the log when it commits.
+		room := readAgain
+		if len(b.Bytes) < len(p) || b.Transactional() {
+			room = nil
+		}
+		recompressed, err := in.readBatch(b, room)
 		switch {
 		case err != nil:
-			return nil, err
+			return err
 		case recompressed != nil && stored == nil:
 			done := len(p) - len(rest)
 			stored = append(p[:done:done], recompressed...)
@@ -89,18 +98,26 @@ func inspect(t *log.Topic, p []byte, arrived time.Time, hooked bool) ([]byte, er
 	}
 	switch {
 	case in.misdated:
-		return nil, errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidTimestamp, t.Name, in.faults)
+		return errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidTimestamp, t.Name, in.faults)
 	case in.faults != nil:
-		return nil, errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidRecord, t.Name, in.faults)
+		return errs.New(errs.Invalid, "%w for topic %s: %w", log.ErrInvalidRecord, t.Name, in.faults)
 	case stored != nil:
-		return stored, nil
+		pb.Batch = stored
 	}
-	return p, nil
+	pb.Decompressed = nil
+	if in.decompressed != nil {
+		pb.Decompressed = &log.Decompressed{Of: pb.Batch, Batch: in.decompressed}
+	}
+	return nil
 }
 
 // Stored checks a client's batches as Produce does, for a caller that submits them itself, and returns the form in which they are stored.
 func Stored(t *log.Topic, batches []byte) ([]byte, error) {
-	return inspect(t, batches, time.Time{}, false)
+	pb := log.PartitionBatch{Batch: batches}
+	if err := inspect(t, &pb, time.Time{}, nil); err != nil {
+		return nil, err
+	}
+	return pb.Batch, nil
 }
 
 // timeLimit returns one of the two limits on timestamps. Kafka before 4.0 has one setting for both directions. That setting applies if
@@ -134,8 +151,8 @@ func checkSize(t *log.Topic, batch []byte) error {
 }
 
 // readBatch notes the faults of a batch's records, and corrects its header in place. It returns the batch in the topic's compression if it
-// has another one, and otherwise nil.
-func (in *inspection) readBatch(b record.Batch) (recompressed []byte, err error) {
+// has another one, and otherwise nil. It sets in.decompressed if room is not nil and has space.
+func (in *inspection) readBatch(b record.Batch, room *decompressedRoom) (recompressed []byte, err error) {
 	if b.Codec() == record.None {
 		var it record.Iterator
 		return in.readWith(&it, b)
@@ -145,7 +162,13 @@ func (in *inspection) readBatch(b record.Batch) (recompressed []byte, err error)
 		it.Release(keptBuffer)
 		decompressors <- it
 	}()
-	return in.readWith(it, b)
+	recompressed, err = in.readWith(it, b)
+	isStoredCompressed := !in.hasCodec || in.codec != record.None
+	if err == nil && in.faults == nil && isStoredCompressed && room != nil && room.take(it.UncompressedSize()) {
+		const noLevel = 0
+		in.decompressed, err = it.Recompress(nil, record.None, noLevel)
+	}
+	return recompressed, err
 }
 
 func (in *inspection) readWith(it *record.Iterator, b record.Batch) (recompressed []byte, err error) {

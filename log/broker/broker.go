@@ -48,7 +48,6 @@ type brokerCore struct {
 	space               diskMonitor
 	clock               *watchedClock // nil without Options.WatchClock
 	decoder             entryDecoder  // decodes journal entries at recovery, and then on a follower
-	replayed            int64         // bytes that recovery has replayed since its last flush to segments
 	running             atomic.Bool
 	checkpointRequested atomic.Bool   // set from the request for a checkpoint until the state is copied for it
 	ended               chan struct{} // closed when Run returns
@@ -109,7 +108,7 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 	if err := b.prepareConditions(ctx, it, a.Expect); err != nil {
 		return nil, err
 	}
-	size := it.size
+	size := it.budgeted()
 	if err := b.budget.acquire(ctx, size); err != nil {
 		return nil, err
 	}
@@ -118,8 +117,8 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 		b.budget.release(size)
 		return ticket, err
 	}
-	if it.size != size { // The append has shrunk, because the sequencer has removed batches that an idempotent producer had already written.
-		b.budget.release(size - it.size)
+	if it.budgeted() != size { // The append has shrunk, because the sequencer has removed batches that an idempotent producer had already written.
+		b.budget.release(size - it.budgeted())
 	}
 	return ticket, nil
 }
@@ -127,6 +126,14 @@ func (b *Broker) Submit(ctx context.Context, a log.Append) (*log.Ticket, error) 
 // Produce implements log.Log. It submits an append after passing it through the admission hooks of its topics, which may refuse it.
 func (b *Broker) Produce(ctx context.Context, a log.Append) (*log.Ticket, error) {
 	return b.hooks.Produce(ctx, b, a)
+}
+
+// decompressedBytes is admission.Hooks.DecompressedBytes. While the reader in log order is behind the tail, it would not get those batches.
+func (b *Broker) decompressedBytes() int64 {
+	if b.durable.isReaderBehind.Load() {
+		return 0
+	}
+	return b.durable.keep
 }
 
 // Admit implements log.Log. It sets the hook that intercepts each Produce to a topic, or removes the hook if it is nil.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/vfs"
+	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/commits"
 	"github.com/miracledb/miracledb/log/journal"
@@ -82,6 +83,7 @@ type flusher struct {
 	snapshotNumber                             uint64        // the number of the last saved snapshot
 	appended                                   uint64        // the last sequence that was added to segments and commit index
 	refs                                       []commits.Ref // the current append's batches that are already written, for a retry
+	copies                                     []byte        // the batches that addCopy has added
 	keyBatch                                   *keys.Batch   // nil if there are no keys to add
 	keyIter                                    record.Iterator
 	topicSettings                              map[log.TopicID]flushSettings
@@ -91,6 +93,10 @@ type flusher struct {
 	obsolete []func() error
 	// removals counts the times that segments were removed or rewritten.
 	removals atomic.Uint64
+	// uncachedBacklog counts the bytes that segments have written past the page cache since the last checkpoint. isBypassingCache is set if
+	// that holds for most bytes of the last step.
+	uncachedBacklog  atomic.Int64
+	isBypassingCache atomic.Bool
 
 	mu struct {
 		sync.Mutex
@@ -217,6 +223,7 @@ func (f *flusher) popCheckpoint() {
 
 // run flushes until finish is called. It waits and retries on a full disk or a lack of file descriptors, and returns any other error.
 func (f *flusher) run() error {
+	f.copies = nil // Recovery has ended.
 	pace := time.NewTimer(flushInterval)
 	defer pace.Stop()
 	for {
@@ -307,9 +314,9 @@ func (f *flusher) write(entries []tailEntry) error {
 	if err := f.refreshSettings(); err != nil {
 		return err
 	}
-	size := int64(0)
+	var size, budgeted int64
 	for i := range entries {
-		size += entries[i].size
+		size, budgeted = size+entries[i].size, budgeted+entries[i].budgeted
 		// An append at or below f.appended was added by an earlier attempt, which then failed.
 		if sequence := entries[i].entry.Position.Sequence; sequence > f.appended {
 			if err := f.add(&entries[i]); err != nil {
@@ -318,11 +325,14 @@ func (f *flusher) write(entries []tailEntry) error {
 			f.appended, f.refs = sequence, f.refs[:0]
 		}
 	}
-	if err := f.flush(); err != nil {
+	uncached, err := f.flush()
+	if err != nil {
 		return err
 	}
+	f.uncachedBacklog.Add(uncached)
+	f.isBypassingCache.Store(uncached > size/2)
 	f.durable.setFlushed(entries[len(entries)-1].entry.Position.Sequence)
-	f.budget.release(size)
+	f.budget.release(budgeted)
 	return nil
 }
 
@@ -354,6 +364,31 @@ func (f *flusher) add(t *tailEntry) error {
 	})
 }
 
+// addCopy is add for recovery and restore, which reuse the memory of an append's batches before the next flush. It flushes now and then, to
+// bound the memory of the copies.
+func (f *flusher) addCopy(it *item) error {
+	if err := f.refreshSettings(); err != nil {
+		return err
+	}
+	for i := range it.entry.Batches {
+		pb, from := &it.entry.Batches[i], len(f.copies)
+		f.copies = append(f.copies, pb.Batch...)
+		pb.Batch = f.copies[from:]
+	}
+	if err := f.add(&tailEntry{entry: it.entry, parts: it.parts}); err != nil {
+		return err
+	}
+	f.appended, f.refs = it.entry.Position.Sequence, f.refs[:0]
+	if len(f.copies) <= flushBytes {
+		return nil
+	}
+	if _, err := f.flush(); err != nil {
+		return err
+	}
+	f.copies = f.copies[:0]
+	return nil
+}
+
 // segmentBatch returns batch i of an append in the form that segment.Store takes, with its topic's limits on the size and age of a segment.
 func (f *flusher) segmentBatch(e *log.Entry, parts []batchInfo, i int) segment.Batch {
 	pb, pt := &e.Batches[i], &parts[i]
@@ -375,24 +410,35 @@ func (f *flusher) addKeys(pb *log.PartitionBatch, sequence uint64) error {
 }
 
 // flush writes out the buffers of the key index, the segments and the commit index, so that readers see their contents. The commit index comes
-// last, because it points into the segments.
-func (f *flusher) flush() error {
+// last, because it points into the segments. It returns how many bytes have bypassed the page cache.
+func (f *flusher) flush() (uncached int64, err error) {
 	if b := f.keyBatch; b != nil {
 		f.keyBatch = nil
 		if err := b.Commit(); err != nil {
-			return err
+			return 0, err
 		}
+	}
+	// The stores that wait for the disk do so together.
+	var waiting []*segment.Store
+	for _, store := range f.touched {
+		if store.FlushWaits() {
+			waiting = append(waiting, store)
+		}
+	}
+	if err := workers.EachOn(min(maxConcurrentSyncs, len(waiting)), len(waiting), func(_, i int) error { return waiting[i].Flush() }); err != nil {
+		return 0, err
 	}
 	for p, store := range f.touched {
 		if err := store.Flush(); err != nil {
-			return err
+			return 0, err
 		}
 		if err := f.flushAborted(p, store); err != nil {
-			return err
+			return 0, err
 		}
+		uncached += store.TakeUncached()
 	}
 	clear(f.touched)
-	return f.commits.Flush()
+	return uncached, f.commits.Flush()
 }
 
 // store returns the partition's segments. It creates the store at the partition's first batch.

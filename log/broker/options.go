@@ -56,6 +56,10 @@ type Options struct {
 	// a limit itself. Any goroutine may call it.
 	Keeps func(log.TopicID) bool
 
+	// IsDecoded reports whether a reader in log order decodes a topic's records. Produce then keeps what it has decompressed for that reader
+	// (log.PartitionBatch.Readable). Any goroutine may call it. It may be nil.
+	IsDecoded func(log.TopicID) bool `json:"-"`
+
 	// BeforeRemoval is called before DeleteRecords, retention or compaction removes records of a partition below an offset. An error
 	// prevents the removal. Any goroutine may call it. It may be nil.
 	BeforeRemoval func(ctx context.Context, p log.Partition, below int64) error
@@ -126,7 +130,7 @@ const (
 	defaultSegmentSize     = 256 * limit.MiB
 	defaultTailBytes       = 128 * limit.MiB
 	// Entries that are already in segments stay in memory for readers, up to 1/keptShare of TailBytes. Readers that are further behind read
-	// from the page cache.
+	// from the segments.
 	keptShare            = 4
 	defaultCleanInterval = 15 * time.Second
 	// minJournalFileSize is the smallest allowed JournalFileSize. A journal entry may take up to half a file.
