@@ -51,6 +51,29 @@ func TestBuilderEqualsArrow(t *testing.T) {
 	}
 }
 
+func TestVectorsEqualRows(t *testing.T) {
+	s, samples := everyType(t)
+	rng, b := rand.New(rand.NewPCG(1, 2)), NewBuilder(nil, s)
+	var vectors []Vector
+	for _, c := range s.Columns {
+		vectors = append(vectors, NewVector(c.Type))
+	}
+	var want []Row
+	for _, r := range [][2]int{{0, 0}, {0, VectorRows}, {63, 64}, {5, 40}, {7, 7}, {1, VectorRows}} {
+		rows := make([]Row, VectorRows)
+		for i := range rows {
+			for c := range vectors {
+				rows[i] = append(rows[i], samples[rng.IntN(len(samples))][c])
+				vectors[c].Set(i, &rows[i][c])
+			}
+		}
+		b.AppendVectors(vectors, r[0], r[1])
+		b.AppendRow(rows[0])
+		want = append(append(want, rows[r[0]:r[1]]...), rows[0])
+	}
+	sameAsArrow(t, s, b.NewRecord(), want)
+}
+
 func TestBuilderBeyondReusedBuffers(t *testing.T) {
 	s := &Schema{Columns: []Column{{Name: "t", Type: T(Text)}}}
 	b := NewBuilder(nil, s)

@@ -38,6 +38,16 @@ func (g *gathered[T]) tryPush(x T) bool {
 	return true
 }
 
+// extend adds n undefined values, and returns them.
+func (g *gathered[T]) extend(n int) []T {
+	first := len(g.values)
+	if cap(g.values)-first < n {
+		g.grow(n)
+	}
+	g.values = g.values[:first+n]
+	return g.values[first:]
+}
+
 // grow makes room for n more values, and for as many as the last list had.
 func (g *gathered[T]) grow(n int) {
 	size := int(unsafe.Sizeof(T(0)))

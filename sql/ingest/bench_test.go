@@ -44,7 +44,7 @@ func BenchmarkFlights(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		for version := range catalog.LocaleSemantics + 1 {
+		for version := range catalog.CurrentMapping + 1 {
 			b.Run(fmt.Sprintf("%s/mapping=%d", format, version), func(b *testing.B) {
 				rel := relation(catalog.Stream, nil, []catalog.Column{{Name: "date", Type: row.T(row.Timestamp)}, {Name: "delay", Type: row.T(row.Int4)},
 					{Name: "distance", Type: row.T(row.Int4)}, {Name: "origin", Type: row.T(row.Text)}, {Name: "destination", Type: row.T(row.Text)}})
@@ -83,6 +83,14 @@ func BenchmarkStream(b *testing.B) {
 				random.IntN(1e5), random.IntN(1e4), random.IntN(100<<random.IntN(20)), strings.Repeat("c", 5+random.IntN(8)),
 				strings.Repeat("u", 50+random.IntN(25)), random.IntN(1000), strings.Repeat("e", 55+random.IntN(28)))
 		}},
+		{"irregular", columnsOf("id int8, price float8, paid bool, note text, placed timestamptz"), func() string {
+			note := []string{`,"note":"%s"`, `,"note":"%s"`, `,"note":"%s"`, `,"note":"\"%s\""`, `,"note":"für %s"`, `,"note":null%.0s`, `,"trace":["%s"]`}[random.IntN(7)]
+			return fmt.Sprintf(`{"id": %d, "price": %.2f, "paid": %t`+note+`, "placed": "2025-01-01T23:59:01.%03dZ"}`,
+				random.Int64N(1e12), random.Float64()*100, random.IntN(2) == 0, strings.Repeat("n", random.IntN(40)), random.IntN(1000))
+		}},
+		{"nested", columnsOf("id int8, price numeric(10,2), tags text[], address jsonb"), func() string {
+			return fmt.Sprintf(`{"id":%d,"price":%.2f,"tags":["gift","express"],"address":{"city":"Lyon","zip":%d}}`, random.IntN(1e6), random.Float64()*100, random.IntN(1e5))
+		}},
 	} {
 		b.Run(events.name, func(b *testing.B) {
 			var records record.Builder
@@ -112,10 +120,10 @@ func BenchmarkStream(b *testing.B) {
 
 // columnsOf returns the columns of a list such as "a int4, b text".
 func columnsOf(list string) (columns []catalog.Column) {
-	types := map[string]row.OID{"int2": row.Int2, "int4": row.Int4, "int8": row.Int8, "text": row.Text, "timestamp": row.Timestamp}
 	for column := range strings.SplitSeq(list, ", ") {
-		name, typ, _ := strings.Cut(column, " ")
-		columns = append(columns, catalog.Column{Name: name, Type: row.T(types[typ])})
+		name, typeName, _ := strings.Cut(column, " ")
+		typ, _ := row.TypeByName(typeName)
+		columns = append(columns, catalog.Column{Name: name, Type: typ})
 	}
 	return columns
 }

@@ -269,7 +269,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 	if first, err := record.ParseHeader(batches); err == nil { // the client supplies the count, so it is also bounded by the bytes
 		d.Changes = make([]RecordChange, 0, max(0, min(int(first.Count), len(batches)/32)))
 	}
-	err := c.each(batches, at, func(index int32, r *record.Record) error {
+	err := c.each(batches, at, nil, func(index int32, r *record.Record) error {
 		if size > maxBytes {
 			return errs.New(errs.Limit, "the rows of this batch for %q take more than %v of memory", c.Relation.Name, maxBytes).
 				WithHint("Send smaller batches, or start the server with a larger --memory.")
@@ -334,7 +334,11 @@ func valueBytes(values []row.Value) limit.Bytes {
 // DecodeColumns reads the batches of one partition of an append-only relation straight into b's columns.
 func (c *Codec) DecodeColumns(b *row.Builder, batches []byte, at Place) (faults []Fault, err error) {
 	direct := len(c.rules.Checks)+len(c.rules.Generated)+len(c.nowDefaults)+len(c.volatileDefaults) == 0
-	err = c.each(batches, at, func(index int32, r *record.Record) error {
+	var columns *row.Builder // is set if a record's value and place are all that decides its row
+	if direct && c.decoder != nil && c.decoder.metadata == nil && c.placement.Partitions <= 1 && !c.system.hasRevision() {
+		columns = b
+	}
+	err = c.each(batches, at, columns, func(index int32, r *record.Record) error {
 		var row row.Row
 		var reason string
 		switch {
@@ -366,17 +370,6 @@ func (c *Codec) begin(at Place) {
 	if c.decoder != nil {
 		c.decoder.begin(at)
 	}
-}
-
-func (c *Codec) each(batches []byte, at Place, fn func(index int32, r *record.Record) error) error {
-	c.begin(at)
-	return c.it.EachInPlace(batches, func(index int32, r *record.Record) error {
-		err, broken := fn(index, r), c.takeRegistryErr()
-		if err != nil {
-			return err
-		}
-		return broken
-	})
 }
 
 // takeRegistryErr returns and clears the error of reading the schema registry, if that has kept a record from being decoded.

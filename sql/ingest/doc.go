@@ -34,4 +34,7 @@
 // the version of the rules (catalog.Relation.Mapping): mapped.go has the current ones, and legacy.go has version 0. The first start of a
 // release appends a definition with the newest version for each relation, and a replay reads earlier records by their own version. Rejected
 // records are read again by producing copies of them (retry.go), so no reader of the log needs a rule for that.
+//
+// The values of a batch are read ahead in blocks, one field at a time (blocks.go). A block only accepts or declines a record, and the same
+// rules read those that it declines, so it needs no version.
 package ingest

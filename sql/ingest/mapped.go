@@ -24,6 +24,7 @@ import (
 type mappingDecoder struct {
 	*Codec
 	values *mapping.Mapper
+	block  *blockReader  // nil until a batch is read in blocks
 	keys   *mapping.Keys // of a keyed relation
 	// metadata is nil unless the relation is a stream with columns that come from outside the value. keyColumns reads those of the key.
 	metadata   *Metadata
@@ -131,6 +132,28 @@ func (m *mappingDecoder) decodeValue(r *record.Record, anyJSON bool) (out mappin
 	} else if !m.keyDefault.IsNull() {
 		m.values.SetDefault(e.Key, m.keyDefault)
 	}
+	if b := m.block; b != nil && b.current >= 0 {
+		out = b.values.Record(b.current)
+	} else {
+		out, err = m.mapValue(r, anyJSON)
+	}
+	m.provisional = m.provisional || out.Unmatched
+	if e := m.Relation.Events; e != nil && err == nil && m.format == schema.Protobuf && isFramed(r.Value) {
+		clearUnsent(&out.Row[e.Key], r.Key != nil)
+		if e.ID >= 0 { // else all events without an id would be duplicates of each other
+			clearUnsent(&out.Row[e.ID], true)
+		}
+	}
+	return out, err
+}
+
+func isFramed(value []byte) bool {
+	_, _, framed := schema.Frame(value)
+	return framed
+}
+
+// mapValue has the Mapper read a record's value in the relation's format.
+func (m *mappingDecoder) mapValue(r *record.Record, anyJSON bool) (out mapping.Record, err error) {
 	_, payload, framed := schema.Frame(r.Value)
 	switch {
 	case m.decodeLine != nil:
@@ -147,15 +170,7 @@ func (m *mappingDecoder) decodeValue(r *record.Record, anyJSON bool) (out mappin
 	if err != nil {
 		return out, err
 	}
-	out, err = w.Decode(payload)
-	m.provisional = m.provisional || out.Unmatched
-	if e := m.Relation.Events; e != nil && err == nil && m.format == schema.Protobuf {
-		clearUnsent(&out.Row[e.Key], r.Key != nil)
-		if e.ID >= 0 { // else all events without an id would be duplicates of each other
-			clearUnsent(&out.Row[e.ID], true)
-		}
-	}
-	return out, err
+	return w.Decode(payload)
 }
 
 // clearUnsent sets an empty key or event id to NULL, and also a zero if zeroToo is set, because Protobuf reads an absent field as such a

@@ -40,6 +40,8 @@ func (s *systemColumns) indexes() []int {
 
 func (s *systemColumns) has(column int) bool { return s != nil && slices.Contains(s.indexes(), column) }
 
+func (s *systemColumns) hasRevision() bool { return s != nil && s.revision >= 0 }
+
 // hide keeps the columns out of the values that are encoded with a schema.
 func (s *systemColumns) hide(schema *row.Schema) *row.Schema {
 	for i := range schema.Columns {
@@ -71,7 +73,7 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 	set(s.offset, row.KindInt, r.Offset)
 	set(s.position, row.KindInt, int64(at.Position.Sequence))
 	set(s.timestamp, row.KindTimestamp, r.Timestamp*1000)
-	if r.Timestamp < 0 || r.Timestamp > maxTimestamp {
+	if !hasTimestamp(r) {
 		set(s.timestamp, row.KindNull, 0)
 	}
 	if s.revision < 0 || at.Position.IsZero() { // Before its append, a record has no revision yet.
@@ -83,6 +85,31 @@ func (s *systemColumns) fill(into row.Row, r *record.Record, at Place) (reason s
 	}
 	into[s.revision] = row.NewInt(revision)
 	return ""
+}
+
+func hasTimestamp(r *record.Record) bool { return r.Timestamp >= 0 && r.Timestamp <= maxTimestamp }
+
+// fillVectors is fill for a block of records in a stream without revisions.
+func (s *systemColumns) fillVectors(columns []row.Vector, records []record.Record, at Place) {
+	if s == nil {
+		return
+	}
+	var absent [row.VectorRows]int64
+	numbers := func(column int) *[row.VectorRows]int64 {
+		if column < 0 {
+			return &absent
+		}
+		columns[column].Nulls = 0
+		return columns[column].Numbers
+	}
+	partitions, offsets, positions, timestamps := numbers(s.partition), numbers(s.offset), numbers(s.position), numbers(s.timestamp)
+	for i := range records {
+		r := &records[i]
+		partitions[i], offsets[i], positions[i], timestamps[i] = int64(at.Partition), r.Offset, int64(at.Position.Sequence), r.Timestamp*1000
+		if !hasTimestamp(r) && s.timestamp >= 0 {
+			columns[s.timestamp].Nulls |= 1 << i
+		}
+	}
 }
 
 // WithPlaces returns the blocks of a COPY into a stream with their hidden columns filled. batches has one record for each row, in the same order.

@@ -64,9 +64,8 @@ type field struct {
 	column
 	name    string
 	quoted  string // the name in quotes as JSON writes it
-	label   label
-	missing bool // has a default
-	next    int  // the column that followed it in the last record
+	missing bool   // has a default
+	next    int    // the column that followed it in the last record
 }
 
 // former lets records keep the names that an enum's labels had when they were written.
@@ -84,7 +83,6 @@ func NewDecoder(s *row.Schema, o Options) *Decoder {
 	for i, c := range s.Columns {
 		d.fields[i] = field{column: compile(c.Type), name: c.Name, next: i + 1,
 			quoted: string(row.AppendJSONString(nil, c.Name))}
-		d.fields[i].label = labelOf(d.fields[i].quoted)
 		if c.NotNull {
 			d.required = append(d.required, i)
 		}
@@ -149,11 +147,10 @@ func (d *Decoder) Decode(record []byte) (row.Row, error) {
 		d.record = 1
 	}
 	d.b, d.i, d.depth, d.arena = record, 0, 0, d.arena[:0]
-	plain := isPlain(record)
-	if !plain && !d.verbatim && !utf8.Valid(record) {
+	if !d.verbatim && !utf8.Valid(record) {
 		return nil, errs.SQL(codes.CharacterNotInRepertoire, "the record is not valid UTF-8")
 	}
-	given, err := d.object(plain)
+	given, err := d.object()
 	d.given = given
 	if err != nil {
 		return nil, err
@@ -196,8 +193,8 @@ func (d *Decoder) notNull(i int) error {
 	return e
 }
 
-// object reads the record's object into values and gives the number of columns that it named. plain is isPlain of the record.
-func (d *Decoder) object(plain bool) (given int, err error) {
+// object reads the record's object into values and gives the number of columns that it named.
+func (d *Decoder) object() (given int, err error) {
 	d.space()
 	if d.i >= len(d.b) || d.b[d.i] != '{' {
 		return 0, errs.SQL(codes.InvalidTextRepresentation, "the record is not a JSON object")
@@ -212,13 +209,6 @@ func (d *Decoder) object(plain bool) (given int, err error) {
 	// expect points to the prediction of the next column, which is the one that came next in the last record. Each field corrects it.
 	expect := &d.first
 	for {
-		if plain {
-			var ended bool
-			expect, given, ended = d.expectedFields(expect, given)
-			if ended {
-				return given, d.end()
-			}
-		}
 		d.space()
 		if d.i >= len(d.b) || d.b[d.i] != '"' {
 			return 0, d.unexpected("a field's name")

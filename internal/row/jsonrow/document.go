@@ -6,6 +6,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 )
 
 // Members calls fn with the text of each member of a JSON object or array, and with its name in an object. It checks the syntax of
@@ -51,6 +52,23 @@ func Members(document []byte, fn func(name string, value []byte) error) error {
 			return d.end()
 		}
 	}
+}
+
+// ReadField reads the value that a record has at an index, as Decode reads a field of the column, and returns the index after it. The value
+// may refer to the record, and to bytes that are appended to the arena. The caller checks that the bytes which were read are UTF-8.
+func (d *Decoder) ReadField(into *row.Value, column int, record []byte, at int, arena *[]byte) (end int, err error) {
+	own := d.arena
+	d.b, d.i, d.depth, d.arena = record, at, 1, *arena
+	err = d.valueInto(into, &d.fields[column].column)
+	*arena, d.arena = d.arena, own
+	return d.i, err
+}
+
+// SkipField is ReadField for a field without a column. It needs no schema, so the zero Decoder will do.
+func (d *Decoder) SkipField(record []byte, at int) (end int, err error) {
+	d.b, d.i, d.depth = record, at, 1
+	err = d.skip()
+	return d.i, err
 }
 
 // memberName reads a name and its colon.

@@ -110,6 +110,7 @@ type field struct {
 	// Of Protobuf: absent is the datum of a field that a message lacks, and oneof counts its oneof from 1.
 	absent datum
 	oneof  int
+	number protowire.Number
 	wire   protowire.Type
 }
 

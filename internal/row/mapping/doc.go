@@ -16,6 +16,9 @@
 // Flat JSON takes a shortcut through jsonrow, which needs no datums. Whatever the shortcut does not accept is read again by the
 // general rules, and a generated test compares the two.
 //
+// A Block (block.go) reads up to 64 records one field at a time, into columns. It only accepts or declines a record, and the Mapper reads
+// those that it declines. A result therefore never depends on which records share a block, or on what a Block has learned.
+//
 // These rules are version 2 of catalog.Relation.Mapping. Stored records are decoded again by every replay, so a change of what a record
 // means needs a new version. Version 1 differs only in Options.Released. Version 0 is jsonrow and schemarow, with row.Format.Released too.
 //

@@ -155,6 +155,8 @@ type Writer struct {
 	m      *Mapper
 	format format
 	top    *shape
+	// plan is compiled when a Block first reads a payload.
+	plan *plan
 }
 
 // Annotate says more about a field of the outermost record than its schema's language can: the name of its column unless that is "", and

@@ -117,7 +117,7 @@ func (c *protobufCompiler) field(fd protoreflect.FieldDescriptor) field {
 			s.meaning = jsonNull
 		}
 	}
-	f := field{name: string(fd.Name()), shape: s, wire: t.wire}
+	f := field{name: string(fd.Name()), shape: s, number: fd.Number(), wire: t.wire}
 	if o := fd.ContainingOneof(); o != nil && !o.IsSynthetic() {
 		f.oneof = o.Index() + 1
 	}
