@@ -138,7 +138,7 @@ type Config struct {
 	Spill Spill
 	// BeforeStep lets tests make a view slow, or stop it by a panic: see runner.Options.
 	BeforeStep func(context.Context, delta.RelationID)
-	// Pace is how long small commits gather before they are applied: see runner.Options. Tests raise it.
+	// Pace is how long small writes gather before they are applied: see runner.Options. Tests raise it.
 	Pace time.Duration
 	// EngineMemory limits the analytical engine. The default is nearly a quarter of Memory.
 	EngineMemory limit.Bytes

@@ -78,7 +78,7 @@ func (n *Node) newThrottle() log.AdmissionHook {
 		throttle, ok := throttles.Load(ids[0])
 		if !ok {
 			n.forgetDropped(&throttles)
-			throttle, _ = throttles.LoadOrStore(ids[0], runner.NewThrottle(n.config.MaxViewLag, func() log.Position { return n.Runner.Taken(ids[0]) }))
+			throttle, _ = throttles.LoadOrStore(ids[0], runner.NewThrottle(n.config.MaxViewLag, func() log.Position { return n.Runner.Taken(ids[0]) }, n.Runner.Hurry))
 		}
 		return throttle.(*runner.Throttle).Admit(ctx, a, func(a log.Append) (*log.Ticket, error) { return admit(ctx, ids[1:], a, submit) })
 	}

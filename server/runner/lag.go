@@ -21,6 +21,8 @@ type Throttle struct {
 	lag time.Duration
 	// published returns the Position of the views.
 	published func() log.Position
+	// hurry is called while a producer waits: see Runner.Hurry.
+	hurry func()
 
 	mu struct {
 		sync.Mutex
@@ -40,14 +42,15 @@ type admittedAppend struct {
 }
 
 // NewThrottle returns a Throttle for an allowed lag.
-func NewThrottle(lag time.Duration, published func() log.Position) *Throttle {
-	return &Throttle{lag: lag, published: published}
+func NewThrottle(lag time.Duration, published func() log.Position, hurry func()) *Throttle {
+	return &Throttle{lag: lag, published: published, hurry: hurry}
 }
 
 // Admit is a log.AdmissionHook that waits for the views.
 func (t *Throttle) Admit(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (ticket *log.Ticket, err error) {
 	records := countRecords(a)
 	for !t.reserve(records, time.Now()) {
+		t.hurry()
 		if !clock.Sleep(ctx, lagPoll) {
 			return nil, ctx.Err()
 		}

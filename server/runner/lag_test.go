@@ -11,7 +11,7 @@ import (
 func TestThrottleBoundsLagAndKeepsViewsBusy(t *testing.T) {
 	var views log.Position
 	var admittedAt []time.Time
-	throttle, now, worst := NewThrottle(time.Second, func() log.Position { return views }), time.Now(), time.Duration(0)
+	throttle, now, worst := NewThrottle(time.Second, func() log.Position { return views }, func() {}), time.Now(), time.Duration(0)
 	for range 1000 {
 		for i := 0; i < 100 && throttle.reserve(2, now); i++ {
 			admittedAt = append(admittedAt, now)

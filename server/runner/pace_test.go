@@ -1,6 +1,8 @@
 package runner_test
 
 import (
+	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -9,9 +11,10 @@ import (
 
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/views"
 )
 
-func TestRecordsOfPlainTopicsGather(t *testing.T) {
+func TestProducedRecordsGatherUntilSomebodyWaits(t *testing.T) {
 	t.Parallel()
 	s := nodetest.StartWith(t, node.Config{Pace: time.Hour})
 	c := latest(t, s)
@@ -37,8 +40,32 @@ func TestRecordsOfPlainTopicsGather(t *testing.T) {
 	})
 	send("events")
 	nodetest.Expect(t, c, "SELECT count(*) FROM events", "1")
-	for range 5 {
+	sent := 1
+	nodetest.Until(t, "a pause after an event", func() bool {
 		send("events")
-		nodetest.Until(t, "the event's tick", isApplied)
+		sent++
+		time.Sleep(200 * time.Millisecond)
+		return !isApplied()
+	})
+	nodetest.Expect(t, c, "SELECT count(*) FROM events", strconv.Itoa(sent))
+
+	// A subscriber waits for each next version, and so gets every event at once, however long ago it began to wait.
+	var seen atomic.Uint64
+	go func() {
+		for next := s.Log.End(); ; next.Sequence++ {
+			held, err := s.Versions.AcquireFor(t.Context(), views.Need{At: next})
+			if err != nil {
+				return
+			}
+			next = held.Value.Position()
+			seen.Store(next.Sequence)
+			_ = held.Release()
+		}
+	}()
+	for i := range 8 {
+		time.Sleep(time.Duration(i%3) * 30 * time.Millisecond)
+		send("events")
+		end := s.Log.End()
+		nodetest.Until(t, "the event's version", func() bool { return seen.Load() >= end.Sequence })
 	}
 }

@@ -35,6 +35,8 @@ type Runner struct {
 	hurry    chan struct{} // receives the signal of Hurry, which ends the applier's pause
 	fairness fairness
 	waiters  atomic.Int32 // the number of callers in WaitApplied
+	// lastHurried is when Hurry last ended a pause. It belongs to the applier's goroutine.
+	lastHurried time.Time
 
 	mu struct {
 		sync.Mutex

@@ -16,7 +16,8 @@ import (
 // batches of a tick are therefore decoded in parallel before the tick is applied, and the applier uses the results in the log's order.
 const (
 	// minPooledBatch is the fewest records that a batch must have to be decoded by a worker, which builds a separate Arrow record for it.
-	minPooledBatch = 32
+	// That costs about as much as decoding 50 records. Smaller batches share the builder of their tick.
+	minPooledBatch = 512
 	// minPooledTick is the fewest records that a tick must have, in batches of at least minPooledBatch, for the workers to be started.
 	minPooledTick = 2048
 )

@@ -81,7 +81,7 @@ type Options struct {
 	// SlowRows is the number of rows above which a commit is applied in the background. The default is txn.SlowRows.
 	SlowRows int
 	// Pace is how long the applier pauses while no reader waits, so that small writes accumulate and form one tick. It applies to SQL commits,
-	// and to records of topics without a table or stream. On a follower it applies to all appends. The default is 20 ms.
+	// and to records of topics without a table or keyed stream. On a follower it applies to all appends. The default is 20 ms.
 	Pace time.Duration
 
 	// A checkpoint is due after CheckpointInterval or CheckpointRecords, whichever comes first. The defaults are 30 s and a million.
