@@ -1,6 +1,7 @@
 package bench_test
 
 import (
+	"math"
 	"os"
 	"testing"
 
@@ -62,6 +63,18 @@ func TestViewsBesideAnotherProgram(t *testing.T) {
 	for _, c := range r.Cases {
 		if c.Peer == nil || min(c.BytesPerEvent, c.Peer.BytesPerEvent) < 40 {
 			t.Errorf("%s: %+v beside %+v, but each event is written at least once", c.Name, c.Figures, c.Peer)
+		}
+	}
+}
+
+func TestOrdersInEachFormat(t *testing.T) {
+	verify := passes(t, 1, 6)
+	r, err := bench.Views(t.Context(), bench.ViewsOptions{Events: 5000, Cases: []string{"orders"}, Shapes: []string{"flat", "nested-irregular"},
+		ServerOptions: bench.ServerOptions{BatchBytes: 16384, Compression: "zstd"}})
+	verify(r, err)
+	for _, c := range r.Cases {
+		if math.Abs(c.UserPerEvent+c.SystemPerEvent-c.CPUPerEvent) > 0.01 {
+			t.Errorf("%s: %+v", c.Name, c.Figures)
 		}
 	}
 }

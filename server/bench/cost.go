@@ -3,6 +3,8 @@ package bench
 import (
 	"cmp"
 	"context"
+	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,21 +13,41 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/clock"
+	"github.com/miracledb/miracledb/internal/errs"
 )
 
-// ServerOptions say how a benchmark of the cost per event starts its servers.
+// ServerOptions say how a benchmark of the cost per event starts its servers, and what it sends them.
 type ServerOptions struct {
 	// Against is another miracledb program, which runs the same work as the peer; "": none.
 	Against string
 	// Memory is the servers' --memory; "": their default.
 	Memory string
+	// BatchBytes bounds a producer's batches before compression; 0: maxBatchBytes. Compression is a key of compressions; "": none.
+	BatchBytes  int
+	Compression string
+}
+
+// A batch of a benchmark has from minBatchBytes to maxBatchBytes. Java's producer sends up to 16,384 by default.
+const minBatchBytes, maxBatchBytes = 4096, 1_000_000
+
+var compressions = map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
+	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}
+
+func (o ServerOptions) validateRequests() error {
+	err := checkChoices("--compression", []string{cmp.Or(o.Compression, "none")}, slices.Sorted(maps.Keys(compressions))...)
+	if o.BatchBytes != 0 && (o.BatchBytes < minBatchBytes || o.BatchBytes > maxBatchBytes) {
+		err = errors.Join(err, errs.New(errs.Invalid, "--batch-bytes is %d: give %d to %d", o.BatchBytes, minBatchBytes, maxBatchBytes))
+	}
+	return err
 }
 
 // newServer returns a server that has not been started. program is "" for this program.
 func (o ServerOptions) newServer(program, pprof string) *server {
-	s := &server{program: program, pprof: pprof}
+	s := &server{program: program, pprof: pprof,
+		requests: []kgo.Opt{kgo.ProducerBatchMaxBytes(int32(cmp.Or(o.BatchBytes, maxBatchBytes))), kgo.ProducerBatchCompression(compressions[o.Compression])}}
 	if o.Memory != "" {
 		s.flags = []string{"--memory", o.Memory}
 	}
@@ -64,7 +86,7 @@ func (o ServerOptions) compare(ctx context.Context, name, pprof string, runs int
 // measure calls load, which returns when the views have all events. The time ends there. CPU time and written bytes also include the
 // flushes, compactions and checkpoints that follow, until the server is idle.
 func (s *server) measure(ctx context.Context, events int, load func() error) (Figures, error) {
-	began, cpu, written := time.Now(), s.cpu(), s.written()
+	began, before := time.Now(), s.spent()
 	if err := load(); err != nil {
 		return Figures{}, err
 	}
@@ -72,10 +94,29 @@ func (s *server) measure(ctx context.Context, events int, load func() error) (Fi
 	if err := s.waitIdle(ctx, min(wall, idleWindow)); err != nil {
 		return Figures{}, err
 	}
-	f := elapsed{wall, s.cpu() - cpu}.figures(events)
-	f.CPUPerEvent, f.BytesPerEvent = round(f.CPU*1e6/float64(events)), round(float64(s.written()-written)/float64(events))
-	f.PeakRSS = s.memory.peakMiB()
-	return f, nil
+	return s.costSince(before, wall, events), nil
+}
+
+// spending is what a server has used so far. machine is the busy time of the whole machine, which also has the kernel's own threads.
+type spending struct {
+	user, system, machine time.Duration
+	written               int64
+}
+
+func (s *server) spent() spending {
+	user, system := processorTimes(s.cmd.Process.Pid)
+	return spending{user, system, machineTime(), s.written()}
+}
+
+// costSince returns the figures of some events that have taken the given wall time.
+func (s *server) costSince(before spending, wall time.Duration, events int) Figures {
+	now := s.spent()
+	user, system := now.user-before.user, now.system-before.system
+	each := func(d time.Duration) float64 { return round(float64(d.Microseconds()) / float64(events)) }
+	f := elapsed{wall, user + system}.figures(events)
+	f.CPUPerEvent, f.UserPerEvent, f.SystemPerEvent, f.MachinePerEvent = each(user+system), each(user), each(system), each(now.machine-before.machine)
+	f.BytesPerEvent, f.PeakRSS = round(float64(now.written-before.written)/float64(events)), s.memory.peakMiB()
+	return f
 }
 
 // idleWindow is long enough that a server which only waits for the disk does not count as idle.

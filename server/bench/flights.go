@@ -38,7 +38,7 @@ type FlightsOptions struct {
 
 // Validate gives every fault at once.
 func (o FlightsOptions) Validate() error {
-	var faults []error
+	faults := []error{o.validateRequests()}
 	if o.Runs < 0 {
 		faults = append(faults, errs.New(errs.Invalid, "--runs is %d", o.Runs))
 	}
@@ -270,15 +270,15 @@ func (r *flightsRun) measureLoad(ctx context.Context) (f Figures, produced time.
 	return f, produced, faults, err
 }
 
-// bulkProducer is a client that sends large batches without compression.
+// bulkProducer is a client that sends large batches without compression, unless its options say otherwise.
 func bulkProducer(address string, more ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(append(more, kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(200_000), kgo.ProducerBatchMaxBytes(1_000_000))...)
+	return kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(address), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerLinger(5 * time.Millisecond), kgo.MaxBufferedRecords(200_000), kgo.ProducerBatchMaxBytes(maxBatchBytes)}, more...)...)
 }
 
 // produce sends every flight and waits until all are durable.
 func (r *flightsRun) produce(ctx context.Context) (time.Duration, error) {
-	client, err := bulkProducer(r.server.kafka, kgo.DefaultProduceTopic("flights"))
+	client, err := bulkProducer(r.server.kafka, append(r.server.requests, kgo.DefaultProduceTopic("flights"))...)
 	if err != nil {
 		return 0, err
 	}

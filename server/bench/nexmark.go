@@ -46,7 +46,8 @@ func (o NexmarkOptions) Validate() error {
 	for _, q := range nexmarkQueries() {
 		names = append(names, q.name)
 	}
-	faults := []error{checkChoices("--queries", o.Queries, names...), checkChoices("--parts", o.Parts, "engine", "flink", "server", pipelinePart)}
+	faults := []error{checkChoices("--queries", o.Queries, names...), checkChoices("--parts", o.Parts, "engine", "flink", "server", pipelinePart),
+		o.validateRequests()}
 	if slices.Contains(o.Parts, pipelinePart) && (len(o.Parts) > 1 || o.Against != "") {
 		faults = append(faults, errs.New(errs.Invalid, "the part %s takes no other part and no --against", pipelinePart))
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -30,9 +31,10 @@ type server struct {
 	program         string // the binary; "": this program
 	dir             string
 	kafka, pg, http string
-	pprof           string   // "": off
-	external        bool     // kafka is the address of a broker that is the log
-	flags           []string // further ones of serve
+	pprof           string    // "": off
+	external        bool      // kafka is the address of a broker that is the log
+	flags           []string  // further ones of serve
+	requests        []kgo.Opt // how a benchmark's producer differs from a bulkProducer
 	cmd             *exec.Cmd
 	ended           chan struct{} // closed when the process is gone
 	fault           error         // why, once ended
@@ -266,7 +268,12 @@ const clockTick = 10 * time.Millisecond
 
 // processorTime is what a process and all below it have used of the processors, ended children with them.
 func processorTime(pid int) time.Duration {
-	var ticks int64
+	user, system := processorTimes(pid)
+	return user + system
+}
+
+// processorTimes is processorTime in user mode and in the kernel.
+func processorTimes(pid int) (user, system time.Duration) {
 	eachProcess(pid, func(dir string) {
 		stat, err := os.ReadFile(filepath.Join(dir, "stat"))
 		_, rest, ok := strings.Cut(string(stat), ") ") // the name before may hold blanks
@@ -274,12 +281,28 @@ func processorTime(pid int) time.Duration {
 		if err != nil || !ok || len(f) < 15 {
 			return
 		}
-		for _, field := range f[11:15] { // utime, stime, cutime, cstime
-			n, _ := strconv.ParseInt(field, 10, 64) // proc(5): a number
-			ticks += n
-		}
+		user += sumTicks(f[11], f[13])   // utime, cutime
+		system += sumTicks(f[12], f[14]) // stime, cstime
 	})
-	return time.Duration(ticks) * clockTick
+	return user, system
+}
+
+// machineTime is how long all processors of the machine have been busy; 0 where that is unknown.
+func machineTime() time.Duration {
+	stat, _ := os.ReadFile("/proc/stat")
+	f := strings.Fields(string(stat))
+	if len(f) < 8 {
+		return 0
+	}
+	return sumTicks(f[1], f[2], f[3], f[6], f[7]) // user, nice, system, irq, softirq
+}
+
+func sumTicks(fields ...string) (sum time.Duration) {
+	for _, field := range fields {
+		n, _ := strconv.ParseInt(field, 10, 64) // proc(5): a number
+		sum += time.Duration(n) * clockTick
+	}
+	return sum
 }
 
 // eachProcess calls f with the /proc directory of a process and of all below it.

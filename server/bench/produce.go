@@ -30,7 +30,7 @@ func (o ProduceOptions) Validate() error {
 	if o.Records < 0 || o.Runs < 0 || slices.ContainsFunc(o.Rows, func(n int) bool { return n < 1 }) {
 		return errs.New(errs.Invalid, "--rows, --records and --runs must be positive")
 	}
-	return nil
+	return o.validateRequests()
 }
 
 // produceKinds are measured in this order, so that the updates find a table of the stated size.
@@ -93,7 +93,7 @@ func (o ProduceOptions) measure(ctx context.Context, r *Result, s *server, size 
 
 func (t *producedTable) measure(ctx context.Context, o ProduceOptions, r *Result) (all []Figures, err error) {
 	s := t.server
-	if t.producer, err = bulkProducer(s.kafka, kgo.DefaultProduceTopic("orders")); err != nil {
+	if t.producer, err = bulkProducer(s.kafka, append(s.requests, kgo.DefaultProduceTopic("orders"))...); err != nil {
 		return nil, err
 	}
 	defer t.producer.Close()
@@ -102,7 +102,7 @@ func (t *producedTable) measure(ctx context.Context, o ProduceOptions, r *Result
 		return nil, err
 	}
 	for _, kind := range produceKinds {
-		cpu, took := s.cpu(), time.Duration(0)
+		before, took := s.spent(), time.Duration(0)
 		for run := range o.Runs {
 			o.Progress(kind, int64(run), int64(o.Runs))
 			records, began := t.records(o.Records, kind == "inserts"), time.Now()
@@ -115,9 +115,7 @@ func (t *producedTable) measure(ctx context.Context, o ProduceOptions, r *Result
 		if err := s.waitIdle(ctx, min(took, idleWindow)); err != nil {
 			return nil, err
 		}
-		f := elapsed{took, s.cpu() - cpu}.figures(o.Runs * o.Records)
-		f.CPUPerEvent, f.PeakRSS = round(f.CPU*1e6/float64(o.Runs*o.Records)), s.memory.peakMiB()
-		all = append(all, f)
+		all = append(all, s.costSince(before, took, o.Runs*o.Records))
 	}
 	return all, nil
 }

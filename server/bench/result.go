@@ -26,6 +26,11 @@ type Figures struct {
 	// CPUPerEvent is that time for each event until the server is idle, in microseconds. BytesPerEvent is what it wrote meanwhile.
 	CPUPerEvent   float64 `json:"cpu_us_per_event,omitempty"`
 	BytesPerEvent float64 `json:"written_bytes_per_event,omitempty"`
+	// UserPerEvent and SystemPerEvent are the parts of CPUPerEvent in user mode and in the kernel. MachinePerEvent is the busy time of all
+	// processors meanwhile, the benchmark's own client included.
+	UserPerEvent    float64 `json:"user_us_per_event,omitempty"`
+	SystemPerEvent  float64 `json:"system_us_per_event,omitempty"`
+	MachinePerEvent float64 `json:"machine_us_per_event,omitempty"`
 	// MiB is an amount of data that the case names.
 	MiB float64 `json:"mib,omitempty"`
 }

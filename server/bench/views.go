@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,8 +22,10 @@ type ViewsOptions struct {
 	Events int
 	// Runs is how often each case runs; 0: 1.
 	Runs int
-	// Cases are of groups, filters and checkpoints; none: the first two.
+	// Cases are of groups, filters, checkpoints and orders; none: the first two.
 	Cases []string
+	// Formats and Shapes choose among the variants of orders; none: all.
+	Formats, Shapes []string
 	// Pprof is where the server answers the profiler, HOST:PORT; "": nowhere.
 	Pprof    string
 	Progress Progress
@@ -33,14 +36,15 @@ const steadyEvents = 5_000_000
 
 // Validate returns every fault at once.
 func (o ViewsOptions) Validate() error {
-	err := checkChoices("--cases", o.Cases, "groups", "filters", "checkpoints")
+	err := errors.Join(checkChoices("--cases", o.Cases, "groups", "filters", "checkpoints", "orders"), checkChoices("--formats", o.Formats, orderFormats...),
+		checkChoices("--shapes", o.Shapes, orderShapes...), o.validateRequests())
 	if o.Events < 0 || o.Runs < 0 {
 		err = errors.Join(err, errs.New(errs.Invalid, "--events and --runs cannot be negative"))
 	}
 	return err
 }
 
-// viewsCase is a set of views over the stream clicks, which together count each event once, in the columns n and total.
+// viewsCase is a set of views over one stream, which together count each event once, in the columns n and total.
 type viewsCase struct {
 	name    string
 	queries []string
@@ -72,49 +76,73 @@ func generateClicks(n int) (clicks *events, total int64) {
 	return clicks, total
 }
 
-// Views measures the server's cost per event for a GROUP BY with millions of groups, and for 200 filtered views over one stream.
+// Views measures the server's cost per event for a GROUP BY with millions of groups, for 200 filtered views over one stream, and for each
+// format and shape of records.
 func Views(ctx context.Context, o ViewsOptions) (*Result, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	result := &Result{Bench: "views"}
-	clicks, total := generateClicks(cmp.Or(o.Events, steadyEvents))
+	generated := sync.OnceValues(func() (*events, int64) { return generateClicks(cmp.Or(o.Events, steadyEvents)) })
 	for _, c := range viewsCases() {
 		if !chosen(o.Cases, c.name) {
 			continue
 		}
-		if o.Progress != nil {
-			o.Progress(c.name, 0, 0)
-		}
-		measured, err := o.compare(ctx, c.name, o.Pprof, cmp.Or(o.Runs, 1), func(s *server, conn *pgx.Conn) (Figures, error) {
-			f, err := c.load(ctx, s, conn, clicks)
-			if err == nil {
-				result.checkCase("the views count every event once", c.name, c.verify(ctx, conn, int64(clicks.count), total))
-			}
-			return f, err
+		clicks, total := generated()
+		err := o.measureCase(ctx, result, c, clicks, total, func(s *server, conn *pgx.Conn) (Figures, error) {
+			return c.load(ctx, s, conn, clicksStream, "clicks", clicks)
 		})
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", c.name, err)
+			return nil, err
 		}
-		result.Cases, result.PeakRSS = append(result.Cases, measured), max(result.PeakRSS, measured.PeakRSS)
 	}
 	if slices.Contains(o.Cases, "checkpoints") {
+		clicks, _ := generated()
 		measured, err := o.compare(ctx, "checkpoints", o.Pprof, cmp.Or(o.Runs, 1), func(s *server, conn *pgx.Conn) (Figures, error) { return measureCheckpoints(ctx, s, conn, clicks) })
 		if err != nil {
 			return nil, fmt.Errorf("checkpoints: %w", err)
 		}
 		result.Cases = append(result.Cases, measured)
 	}
+	for _, format := range orderFormats {
+		for _, shape := range orderShapes {
+			if !slices.Contains(o.Cases, "orders") || !chosen(o.Formats, format) || !chosen(o.Shapes, shape) {
+				continue
+			}
+			if err := o.measureOrders(ctx, result, format, shape); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return result, nil
 }
 
-func (c viewsCase) load(ctx context.Context, s *server, conn *pgx.Conn, clicks *events) (Figures, error) {
+// measureCase adds a case to a result. load produces the values, whose amounts add up to total.
+func (o ViewsOptions) measureCase(ctx context.Context, result *Result, c viewsCase, values *events, total int64, load func(*server, *pgx.Conn) (Figures, error)) error {
+	if o.Progress != nil {
+		o.Progress(c.name, 0, 0)
+	}
+	measured, err := o.compare(ctx, c.name, o.Pprof, cmp.Or(o.Runs, 1), func(s *server, conn *pgx.Conn) (Figures, error) {
+		f, err := load(s, conn)
+		if err == nil {
+			result.checkCase("the views count every event once", c.name, c.verify(ctx, conn, int64(values.count), total))
+		}
+		return f, err
+	})
+	if err != nil {
+		return fmt.Errorf("%s: %w", c.name, err)
+	}
+	result.Cases, result.PeakRSS = append(result.Cases, measured), max(result.PeakRSS, measured.PeakRSS)
+	return nil
+}
+
+func (c viewsCase) load(ctx context.Context, s *server, conn *pgx.Conn, create, topic string, values *events) (Figures, error) {
 	const read = "SELECT * FROM v0 LIMIT 1"
-	statements := []string{clicksStream}
+	statements := []string{create}
 	for i, query := range c.queries {
 		statements = append(statements, fmt.Sprintf("CREATE MATERIALIZED VIEW v%d AS %s", i, query))
 	}
-	return s.measureProduce(ctx, conn, statements, read, clicks, func(int) string { return "clicks" })
+	return s.measureProduce(ctx, conn, statements, read, values, func(int) string { return topic })
 }
 
 func (c viewsCase) verify(ctx context.Context, conn *pgx.Conn, events, total int64) error {
@@ -139,7 +167,7 @@ func (s *server) measureProduce(ctx context.Context, conn *pgx.Conn, statements 
 			return Figures{}, err
 		}
 	}
-	client, err := bulkProducer(s.kafka)
+	client, err := bulkProducer(s.kafka, s.requests...)
 	if err != nil {
 		return Figures{}, err
 	}

@@ -47,6 +47,7 @@ Apache Kafka (--brokers), if that is installed, and into another as Avro. The ex
 	cmd.Flags().BoolVar(&o.LoadOnly, "load-only", false, "measure only the load into the views, as --against does")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "with --load-only or --against, runs of which the median is reported (default 1)")
 	addCostFlags(cmd, &o.ServerOptions)
+	addRequestFlags(cmd, &o.ServerOptions)
 	addProfilerFlag(cmd, &o.Pprof)
 	addJSONFlag(cmd)
 	return cmd

@@ -19,6 +19,7 @@ exit status 1.`,
 	}
 	cmd.Flags().IntVar(&o.Events, "events", 0, "events for each query (default 1000000; with --parts server, 5000000)")
 	addCostFlags(cmd, &o.ServerOptions)
+	addRequestFlags(cmd, &o.ServerOptions)
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "measured runs of each query, of which the median is reported (default 1)")
 	cmd.Flags().StringSliceVar(&o.Queries, "queries", nil, "run only these, such as q4,q101")
 	cmd.Flags().StringSliceVar(&o.Parts, "parts", nil, "measure only these: engine, flink (with the engine), server; or pipeline: the server beside Flink over Apache Kafka, by CPU time")

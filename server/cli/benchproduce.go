@@ -20,6 +20,7 @@ With --against, another binary does the same work afterwards, and the ratio is o
 	cmd.Flags().IntVar(&o.Records, "records", 0, "records of one run (default 500000)")
 	cmd.Flags().IntVar(&o.Runs, "runs", 0, "runs of updates, and of inserts (default 3)")
 	addCostFlags(cmd, &o.ServerOptions)
+	addRequestFlags(cmd, &o.ServerOptions)
 	addProfilerFlag(cmd, &o.Pprof)
 	return asBench(cmd, &o, &o.Progress, bench.Produce)
 }
