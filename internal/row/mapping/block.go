@@ -24,6 +24,8 @@ const (
 	blockBytes = math.MaxUint16
 	// blockPadding is how far beyond a cursor a step may read.
 	blockPadding = 2 * maxLabel
+	// maxValueBytes is the size of converted values beyond which a block converts no more. A few bytes can become a huge character(n).
+	maxValueBytes = 1 << 20
 )
 
 // blockText has the payloads of a block. A zero byte follows each, which ends any JSON token. The bytes after it are undefined.
@@ -58,6 +60,8 @@ type Block struct {
 	// allowances has what is left of the Mapper's limits for each record in the set limited.
 	allowances [BlockRecords]allowance
 	limited    uint64
+	// valueBytes is the size of the values that the Mapper has converted.
+	valueBytes int64
 	// ready are the steps for which records wait.
 	ready []*step
 	// arena has the bytes of the values that are not in text.
@@ -85,7 +89,14 @@ func (m *Mapper) NewBlock() *Block {
 }
 
 // Reset removes all records.
-func (b *Block) Reset() { b.size, b.records, b.offered = 0, 0, 0 }
+func (b *Block) Reset() {
+	for i := 0; i < len(b.Columns) && b.valueBytes > blockBytes; i++ {
+		if values := b.Columns[i].Values; values != nil {
+			clear(values[:])
+		}
+	}
+	b.size, b.records, b.offered, b.valueBytes = 0, 0, 0, 0
+}
 
 // Release is Reset for a block that may not be used again soon.
 func (b *Block) Release() {
@@ -226,12 +237,26 @@ func (b *Block) convert(s *step, i int) bool {
 	if s.column < 0 {
 		return true
 	}
+	if b.isFull() {
+		return false
+	}
 	var err error
 	b.value, err = b.m.convert(&b.m.columns[s.column], &b.datum)
 	if err == nil {
-		b.Columns[s.column].Set(i, &b.value)
+		b.store(s, i)
 	}
 	return err == nil
+}
+
+func (b *Block) isFull() bool { return b.valueBytes > maxValueBytes }
+
+// store puts b.value into a step's column.
+func (b *Block) store(s *step, i int) {
+	v := &b.Columns[s.column]
+	v.Set(i, &b.value)
+	if v.Values != nil {
+		b.valueBytes += row.Row(v.Values[i : i+1]).Bytes()
+	}
 }
 
 // send makes records wait for a step.

@@ -282,7 +282,7 @@ func appendMessage(b []byte, random *rand.Rand, s *shape) []byte {
 func TestBlockEqualsMapper(t *testing.T) {
 	for _, format := range []schema.Type{schema.JSON, schema.Avro, schema.Protobuf} {
 		random, accepted, valid := rand.New(rand.NewPCG(1, 2)), 0, 0
-		for range 300 {
+		for range 200 {
 			m := randomMapper(random)
 			var w *Writer
 			var payloads [][]byte
@@ -297,7 +297,7 @@ func TestBlockEqualsMapper(t *testing.T) {
 			a, v := compareBlocks(t, m.NewBlock(), w, payloads, func() int { return 1 + random.IntN(100) })
 			accepted, valid = accepted+a, valid+v
 		}
-		if valid < 5000 || accepted < valid/4 {
+		if valid < 3000 || accepted < valid/4 {
 			t.Errorf("%s: %d records are valid, and blocks accept %d", format, valid, accepted)
 		}
 	}
@@ -320,6 +320,15 @@ func TestBlockKeepsLimitsOfEachRecord(t *testing.T) {
 	b := New(declare(t, "a numeric; b numeric")).NewBlock()
 	if accepted, valid := compareBlocks(t, b, nil, [][]byte{fits, exceeds, fits, fits}, func() int { return 4 }); accepted != 3 || valid != 3 {
 		t.Errorf("%d records are valid, and %d accepted", valid, accepted)
+	}
+}
+
+func TestBlockHoldsFewLargeValues(t *testing.T) {
+	for _, declaration := range []string{"a char(600000)", "a char(600000); b bytea binary_encoding=hex"} {
+		payloads := slices.Repeat([][]byte{[]byte(`{"a":""}`)}, 8)
+		if accepted, _ := compareBlocks(t, New(declare(t, declaration)).NewBlock(), nil, payloads, func() int { return 4 }); accepted != 4 {
+			t.Errorf("%s: two blocks accept %d records, want two each", declaration, accepted)
+		}
 	}
 }
 

@@ -165,13 +165,16 @@ func (b *Block) readJSONValue(s *step, i int) bool {
 		b.cursors[i] += 4
 		return true
 	}
+	if b.isFull() {
+		return false
+	}
 	var size int
 	var err error
 	b.enter(i)
 	ok := true
 	if s.column >= 0 && m.flat != nil {
 		if size, err = m.flat.ReadField(&b.value, s.column, text, 0, &m.arena); err == nil {
-			b.Columns[s.column].Set(i, &b.value)
+			b.store(s, i)
 		}
 	} else if size, err = b.skipper.SkipField(text, 0); err == nil && s.column >= 0 {
 		b.datum = jsonDatum(text[:size], formatJSON, nil)
