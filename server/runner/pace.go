@@ -18,9 +18,9 @@ const defaultPace = 20 * time.Millisecond
 // gatheredEvents is how many produced events are worth a tick of their own. The applier does not pause after it has read so many.
 const gatheredEvents = 2048
 
-// maxCaughtUpEntries is the most appends that one read of the log may return on a follower that is caught up. After a larger read the follower
-// counts as behind, and its applier does not pause.
-const maxCaughtUpEntries = 1024
+// behindEntries is the most appends that one read of the log's files returns. After a read of so many the applier counts as behind, and
+// does not pause for a follower's appends or for produced events.
+const behindEntries = 1024
 
 // Hurry ends the applier's current pause, or else its next one.
 func (r *Runner) Hurry() {
@@ -47,7 +47,7 @@ func (r *Runner) pause(ctx context.Context, applied []log.Entry) {
 			size += len(b.Batch)
 		}
 	}
-	if size > apply.ReadBytes/4 || follows && len(applied) > maxCaughtUpEntries {
+	if size > apply.ReadBytes/4 || (follows || events > 0) && len(applied) >= behindEntries {
 		return // The log may have more appends ready.
 	}
 	// A subscriber that is busy with the last events will soon wait for the next, which should be applied by then.
