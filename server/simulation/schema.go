@@ -69,7 +69,7 @@ var sizes = map[string]func(*node.Config){
 	},
 	"small-transactions":   func(c *node.Config) { c.Spill.Transaction = limit.KiB },
 	"small-ticks":          func(c *node.Config) { c.Spill.Tick = 7 },
-	"slow-commits":         func(c *node.Config) { c.Spill.Commit = 1 },
+	"slow-commits":         func(c *node.Config) { c.Spill.Commit, c.Spill.Migration = 1, 1 },
 	"small-batches":        func(c *node.Config) { c.Spill.Batch = 2 * limit.KiB },
 	"small-columns":        func(c *node.Config) { c.Spill.Columns = limit.KiB },
 	"small-queries":        func(c *node.Config) { c.Spill.Query = 8 * limit.KiB },

@@ -291,7 +291,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 		}
 	}
 	if old.AppendOnly && rel.SameRows(old) { // Its rows are outdated, or its input has got a watermark, which only a new circuit passes on.
-		rel.Generation++
+		raiseGeneration(rel, rel)
 	}
 	// From here on the definition differs. The view keeps its id only if the new rows can be stored where the old ones are.
 	switch {
