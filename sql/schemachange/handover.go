@@ -110,7 +110,9 @@ func (s *Changer) listEnded() []*catalog.Member {
 // listBegun returns the members that the transaction has added, and that write to topics.
 func (s *Changer) listBegun() []*catalog.Member {
 	committed := s.db.o.Catalog.Current()
-	return s.snapshot().Members(func(m *catalog.Member) bool { return m.Topic != "" && m.Since.IsZero() && committed.MemberByID(m.ID) == nil })
+	return s.snapshot().Members(func(m *catalog.Member) bool {
+		return m.Topic != "" && m.Since.IsZero() && committed.MemberByID(m.ID) == nil
+	})
 }
 
 // passPlaces gives the id of a dropped member, and with that its progress and its unsent changes, to a new one that can read on from there.
