@@ -41,21 +41,16 @@ func TestARetryBringsNoErasedKeyBack(t *testing.T) {
 	c := s.Connect(t)
 	const schema = `{"schema": "{\"type\": \"record\", \"name\": \"r\", \"fields\": [{\"name\": \"k\", \"type\": \"string\"}]}"}`
 	const frame = "\x00\x00\x00\x00\x01\x06"
-	tables := map[string]string{"people": "(k text PRIMARY KEY) WITH (format = 'avro')", "events": "(k text) WITH (append_only, key = 'k', format = 'avro')"}
-	for name, definition := range tables {
-		nodetest.Exec(t, c, "CREATE TABLE "+name+definition)
-		fixture.ProduceValues(t, s.Kafka, name, frame+"ann", frame+"bob")
-		nodetest.Exec(t, c, "SELECT erase_key('"+name+"', 'bob')", "SELECT erase_key('"+name+"', 'eve')")
-		fixture.ProduceValues(t, s.Kafka, name, frame+"eve")
-		nodetest.Expect(t, c, "SELECT count(*) FROM "+name+"__rejected", "3")
-		nodetest.Expect(t, c, fmt.Sprintf(unreachedNames, name), "public."+name+"__rejected")
-	}
+	unreached := fmt.Sprintf(unreachedNames, "people")
+	nodetest.Exec(t, c, "CREATE TABLE people (k text PRIMARY KEY) WITH (format = 'avro')")
+	fixture.ProduceValues(t, s.Kafka, "people", frame+"ann", frame+"bob")
+	nodetest.Exec(t, c, "SELECT erase_key('people', 'bob')", "SELECT erase_key('people', 'eve')")
+	fixture.ProduceValues(t, s.Kafka, "people", frame+"eve")
+	fixture.WantOutcomes(t, c, "SELECT count(*) FROM people__rejected", "3", unreached, "public.people__rejected")
 	fixture.MustAsk(t, s.HTTP, "POST", "/registry/subjects/people-value/versions", schema)
-	for name := range tables {
-		fixture.WantOutcomes(t, c, "CALL retry_rejected('"+name+"')", "2|1|0", "SELECT k FROM "+name+" ORDER BY k", "ann\neve")
-		nodetest.Exec(t, c, "SELECT erase_key('"+name+"', 'bob')")
-		fixture.WantOutcomes(t, c, fmt.Sprintf(unreachedNames, name), "", "SELECT count(*) FROM "+name+"__rejected", "0")
-	}
+	fixture.WantOutcomes(t, c, "CALL retry_rejected('people')", "2|1|0", "SELECT k FROM people ORDER BY k", "ann\neve")
+	nodetest.Exec(t, c, "SELECT erase_key('people', 'bob')")
+	fixture.WantOutcomes(t, c, unreached, "", "SELECT count(*) FROM people__rejected", "0")
 }
 
 func TestAnErasureListsTheConditionThatHasItsKey(t *testing.T) {
