@@ -63,10 +63,11 @@ func fillVault(t *testing.T, s *nodetest.Server) *vault {
 		CREATE VIEW vault.plain AS SELECT number FROM vault.cards; CREATE MATERIALIZED VIEW vault.live AS SELECT id, number FROM vault.cards;
 		CREATE MATERIALIZED VIEW vault.stopped AS SELECT number::bigint FROM vault.cards`,
 		"INSERT INTO vault.cards VALUES (1, 'classified card'); INSERT INTO vault.payments VALUES ('classified payment')")
-	fixture.ProduceValues(t, s.Kafka, "vault.cards", "classified fault") // before a password makes Kafka ask for a login
-	nodetest.Exec(t, v.admin, "CREATE USER nobody PASSWORD 'secret'; CREATE USER barred PASSWORD 'secret'",
-		"CREATE USER reader PASSWORD 'secret'; GRANT USAGE ON SCHEMA vault TO reader; GRANT SELECT ON vault.cards TO reader",
+	nodetest.Exec(t, v.admin, "CREATE USER barred; CREATE USER reader; GRANT USAGE ON SCHEMA vault TO reader; GRANT SELECT ON vault.cards TO reader",
 		"GRANT ALL ON ALL TABLES IN SCHEMA vault, public TO barred; REVOKE USAGE ON SCHEMA public FROM PUBLIC")
+	// A rejected record would close the topic to later grants, and a password makes Kafka ask for a login.
+	fixture.ProduceValues(t, s.Kafka, "vault.cards", "classified fault")
+	nodetest.Exec(t, v.admin, "CREATE USER nobody PASSWORD 'secret'; ALTER USER barred PASSWORD 'secret'; ALTER USER reader PASSWORD 'secret'")
 	for _, r := range [][3]string{
 		{"POST", "/v1/append", `{"records": [{"topic": "payroll", "key": "k", "value": "classified pay"}]}`},
 		{"POST", "/registry/subjects/payroll-value/versions", `{"schema": "{\"type\": \"enum\", \"name\": \"E\", \"symbols\": [\"classified\"]}"}`},
