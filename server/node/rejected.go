@@ -22,7 +22,10 @@ import (
 // deleted. A TRUNCATE supersedes them.
 
 // unapplied says which such records a table has.
-type unapplied struct{ truncate, twoReadings bool }
+type unapplied struct {
+	truncate, twoReadings bool
+	searched              int // the number of all its rejected records
+}
 
 // rejectedSearches remembers the last search of each table's rejected records, of which there may be millions.
 type rejectedSearches struct {
@@ -37,8 +40,8 @@ type rejectedSearch struct {
 }
 
 const (
-	// A search that takes longer than quickSearch is repeated only after searchPause times as long.
-	quickSearch = 50 * time.Millisecond
+	// A search of more than fewRejected records is repeated only after searchPause times as long as it took.
+	fewRejected = 10_000
 	searchPause = 50
 )
 
@@ -58,8 +61,8 @@ func (n *Node) raiseRejectedAlarms(v httpapi.Viewer, raise func(severity, messag
 			if err != nil {
 				raise("warning", fmt.Sprintf("the rejected records of table %q cannot be read", table.Name), "A query of them shows the reason.")
 			}
-			if took := time.Since(began); took > quickSearch {
-				search.until = began.Add(searchPause * took)
+			if search.found.searched > fewRejected {
+				search.until = began.Add(searchPause * time.Since(began))
 			}
 		}
 		if began.Before(search.until) {
@@ -84,6 +87,7 @@ func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Rel
 	it := tables.Scan(rejected.ID, nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
 	for it.Next() {
+		found.searched++
 		r, err := rows.Decode(rejected, it.Value())
 		if err != nil {
 			return found, err
@@ -96,7 +100,7 @@ func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Rel
 		// A record whose Position is forgotten is older than the last TRUNCATE, if there was one.
 		at, _ := n.Log.PositionOf(log.Partition{Topic: table.Topic, Index: int32(r[rejected.Key[0]].Int())}, r[rejected.Key[1]].Int())
 		if rejected.Truncated == 0 || at.Sequence > rejected.Truncated {
-			found = unapplied{found.truncate || isTruncate, found.twoReadings || hasTwoReadings}
+			found.truncate, found.twoReadings = found.truncate || isTruncate, found.twoReadings || hasTwoReadings
 		}
 	}
 	return found, nil
