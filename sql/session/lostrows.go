@@ -64,7 +64,7 @@ func (d *Database) checkAllWereRows(ctx context.Context, rel *catalog.Relation, 
 	if err != nil {
 		return err
 	}
-	defer func() { _ = held.Release() }() // The version is only read.
+	defer func() { _ = held.Release() }()                 // The version is only read.
 	declared, ok := held.Value.Catalog.ByTopic(rel.Topic) // A rewrite gives it another id.
 	if !ok {
 		return errs.New(errs.NotFound, "%q does not exist", rel.Name)
