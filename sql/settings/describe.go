@@ -4,6 +4,7 @@ package settings
 var descriptions = map[string]string{
 	"application_name":                    "A label for the session in pg_stat_activity.",
 	"array_nulls":                         "Always on: NULL without quotes is a null element of an array.",
+	"backslash_quote":                     "Never off: E'...' takes a backslash before a quote.",
 	"bytea_output":                        "Whether bytea values are printed in hex or with escapes.",
 	"client_encoding":                     "The encoding of the client's text. Only UTF8 is supported.",
 	"client_min_messages":                 "Notices below this severity are not sent.",
