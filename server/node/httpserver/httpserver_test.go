@@ -116,6 +116,8 @@ func TestHTTPLargeHeader(t *testing.T) {
 // Who sends all of a body before it reads, as most clients do, reads the answer that was given before its end. Who waits to be
 // told to go on sends nothing.
 func TestHTTPRefusesBodies(t *testing.T) {
+	limits := longLimits
+	limits.Connections = 10 // The server may not have closed the earlier ones yet.
 	address, _ := startHTTP(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/unread" {
 			_, err := io.Copy(io.Discard, http.MaxBytesReader(w, r.Body, 1<<20))
@@ -127,7 +129,7 @@ func TestHTTPRefusesBodies(t *testing.T) {
 		_ = r.Body.Close() // as the API's routes do
 		w.WriteHeader(http.StatusRequestEntityTooLarge)
 		_, _ = io.WriteString(w, "too large")
-	}, longLimits)
+	}, limits)
 	const size = 15 << 20
 	body := strings.Repeat("a", size)
 	for name, text := range map[string]string{
