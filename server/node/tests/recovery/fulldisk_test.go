@@ -21,12 +21,13 @@ func TestFullDiskTakesWhatFreesSpace(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE s (id int) WITH (append_only)", "CREATE TABLE t (id int PRIMARY KEY, u int UNIQUE, v int, w int)",
 		"CREATE MATERIALIZED VIEW copied AS TABLE s", "CREATE MATERIALIZED VIEW sums AS SELECT v, sum(u) FROM t GROUP BY v", "CREATE INDEX by_sum ON sums (sum)",
 		"CREATE PUBLICATION p FOR TABLE s, t WITH (topic = 'out.{table}', enabled = false)", "CREATE DATABASE other",
-		"INSERT INTO t VALUES (1, 1, 1, 1)", "INSERT INTO s VALUES (1)")
+		"INSERT INTO t VALUES (1, 1, 1, 1)", "INSERT INTO s VALUES (1)", "CREATE TABLE unpublished (id int PRIMARY KEY, w int)", "INSERT INTO unpublished VALUES (1, 1)")
 	nodetest.Exec(t, c, "CREATE TABLE kept (id int) WITH (append_only, keep_topic)", "INSERT INTO kept VALUES (1)", "DROP TABLE kept")
 	disk.KeepFull(t, 12*limit.MiB)
 	fixture.WantOutcomes(t, c, "CREATE TABLE kept (id int) WITH (append_only, retention = '1 day')", "53100")
+	fixture.WantOutcomes(t, c, "ALTER TABLE t ALTER w TYPE text", "55000") // It would discard what the publication has not sent.
 	for _, needsSpace := range []string{"INSERT INTO s VALUES (2)", "CREATE TABLE more (id int)", "CREATE INDEX ON t (v)", "COMMENT ON TABLE t IS 'x'",
-		"CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT v, sum(u + 1) FROM t GROUP BY v", "ALTER TABLE t ALTER w TYPE text",
+		"CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT v, sum(u + 1) FROM t GROUP BY v", "ALTER TABLE unpublished ALTER w TYPE text",
 		"DROP INDEX by_sum; CREATE INDEX ON t (v)", "DROP PUBLICATION p; INSERT INTO s VALUES (2)"} {
 		fixture.WantOutcomes(t, c, needsSpace, "53100")
 	}
