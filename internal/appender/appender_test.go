@@ -22,6 +22,7 @@ func must(t *testing.T, err error) {
 }
 
 func create(t *testing.T, fs vfs.FS) (file vfs.File, name string) {
+	t.Setenv("TMPDIR", "/var/tmp") // The usual directory may be in memory, where there is no direct I/O.
 	name = filepath.Join(t.TempDir(), "file")
 	must(t, fs.MkdirAll(filepath.Dir(name), 0o700))
 	file, err := fs.Create(name, vfs.WriteCategory)
