@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/expr"
@@ -32,7 +32,7 @@ type liveGrant struct {
 
 	// mu has the roles and the catalog under which the query was last planned.
 	mu struct {
-		sync.Mutex
+		iolock.Mutex
 		roles   *auth.Roles
 		catalog *catalog.Snapshot
 	}
