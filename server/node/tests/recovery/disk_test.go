@@ -77,10 +77,11 @@ func TestFullDiskAllowsDropAndTruncate(t *testing.T) {
 	}
 }
 
+// bytesBelow leaves out Pebble's manifests, which hold no rows, and which Purge pads to a megabyte.
 func bytesBelow(data string, folders ...string) (n limit.Bytes) {
 	for _, folder := range folders {
 		_ = filepath.Walk(filepath.Join(data, folder), func(_ string, info fs.FileInfo, err error) error {
-			if err == nil {
+			if err == nil && !strings.HasPrefix(info.Name(), "MANIFEST-") {
 				n += limit.Bytes(info.Size())
 			}
 			return nil
