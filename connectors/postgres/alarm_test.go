@@ -1,10 +1,12 @@
 package postgres_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/miracledb/miracledb/server/node"
+	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 // alarmed waits until a table has a lasting alarm that matches a pattern of LIKE.
@@ -255,6 +257,36 @@ func TestAnUnloggedMomentLosesNothing(t *testing.T) {
 		p.source(unlogged("paused", changes))
 		p.local("ALTER SUBSCRIPTION s ENABLE")
 		p.sound("paused", "vacuumed")
+	})
+}
+
+func TestAnUnloggedLoadOfAKeylessTable(t *testing.T) {
+	const load = "TRUNCATE t; ALTER TABLE t SET UNLOGGED; INSERT INTO t VALUES (2), (3); ALTER TABLE t SET LOGGED"
+	onEachVersion(t, func(p *pair) {
+		p.source("CREATE TABLE t AS SELECT 1 AS n")
+		p.subscribe("WITH (copy_data = false)")
+		p.source(load)
+		p.sound("t")
+		p.source("ALTER PUBLICATION p SET (publish = 'insert, truncate')")
+		p.local("DROP SUBSCRIPTION s", "DROP TABLE t", p.create())
+		p.ready()
+		p.sound("t")
+		p.source(load)
+		p.alarmed("t", "without a key")
+	})
+}
+
+func TestAnErasureNamesTheSourceThatHasTheRow(t *testing.T) {
+	const erase, unreached = "SELECT erase_key('t', %d)", "SELECT erasures('t')->-1->'unreached'->0->>'name'"
+	onEachVersion(t, func(p *pair) {
+		p.source("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)")
+		p.subscribe()
+		p.source("DELETE FROM t WHERE id = 1")
+		p.equal("t")
+		for id, want := range []string{"", "s"} {
+			p.local(fmt.Sprintf(erase, id+1))
+			nodetest.Expect(p.T, p.here, unreached, want)
+		}
 	})
 }
 

@@ -331,7 +331,7 @@ func (w *worker) truncate(ctx context.Context, oids []uint32) error {
 		if ok {
 			w.abandonPass(to.t)
 			err = to.each(ctx, func(key []byte, _ row.Row) error { return to.removeKey(ctx, key) })
-			to.t.index, to.t.Truncated = nil, w.tx.xid
+			to.t.index, to.t.Truncated, to.t.Partial = nil, w.tx.xid, false // both sides now have the same rows
 			w.touch(to.t)
 			if !to.t.Stale { // a stale table may wait for the values of a rewrite that comes after this
 				w.markReady(to.t) // the stream has every row that the table gets from here on

@@ -118,10 +118,8 @@ func (w *worker) checkCoverage(ctx context.Context, p *pass) (err error) {
 // trace than a new file, as VACUUM FULL does, and a load may follow a TRUNCATE in the same transaction.
 func (t *table) mayHaveBeenUnlogged(was *coverage) bool {
 	now := t.Coverage
-	if was.File == 0 || was.File == now.File || now.Named && slices.Equal(was.Memberships, now.Memberships) {
-		return false
-	}
-	return t.canRecopy() || now.Changed != t.Truncated // A TRUNCATE is too common to raise an alarm.
+	staysLogged := now.Named && slices.Equal(was.Memberships, now.Memberships)
+	return was.File != 0 && was.File != now.File && !staysLogged
 }
 
 func (w *worker) changedPartitions(ctx context.Context, p *pass, was *coverage) (reason string, err error) {
