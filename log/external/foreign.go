@@ -41,7 +41,11 @@ type openTxn struct {
 
 // take orders a scan's first arrival and removes it. After an error the arrival stays in the scan.
 func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
+	if c.doubtsOwn && a.Bytes != nil && a.what != arrivedOwn {
+		err = w.checkOwnRecord(ctx, c)
+	}
 	switch {
+	case err != nil:
 	case a.Bytes == nil:
 		w.noteGap(c, a)
 	case a.what == arrivedOwn:
@@ -62,11 +66,22 @@ func (w *writer) take(ctx context.Context, c *scan, a arrival) (err error) {
 	}
 	w.log.scanner.pop(c)
 	if a.end > c.next {
-		c.next, c.afterOwn = a.end, false
+		c.next, c.afterOwn, c.doubtsOwn, c.lastEpoch = a.end, false, false, a.storedEpoch()
 	}
 	w.picks++
 	c.picked = w.picks
 	return nil
+}
+
+// checkOwnRecord raises an alarm if another producer's batch has the offset of our last record. No leader epoch is known for that record, so
+// the broker cannot report its loss.
+func (w *writer) checkOwnRecord(ctx context.Context, c *scan) error {
+	return w.log.cluster.each(ctx, c.topic, c.partition.Index, c.next-1, c.next, func(b record.Batch) {
+		if !w.log.ours(b) {
+			w.noteLoss(c.partition.Topic, fmt.Sprintf("partition %d of topic %s has lost its newest records; new ones below offset %d are not read",
+				c.partition.Index, c.topic.Name, c.next))
+		}
+	})
 }
 
 // noteMarker stores where the cluster has put the commit marker of a write of ours that was ordered batch by batch (refPiece).
@@ -103,6 +118,7 @@ func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
 		*r = foreignRun{scan: c, producer: of.ID, ref: ref{kind: kind, partition: c.partition, base: a.base}}
 	}
 	r.data, r.ref.count, r.ref.records = append(r.data, data...), a.end-r.ref.base, r.ref.records+countRecords(data)
+	r.ref.epoch = a.storedEpoch()
 	w.bytes += int64(len(data))
 	if of.ID < 0 {
 		return nil
@@ -156,7 +172,7 @@ func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
 		return nil // it wrote nothing here that is kept
 	}
 	w.flush(ctx)
-	r := ref{kind: refAbort, partition: c.partition, base: a.base, count: 1, producer: a.ProducerID, first: t.first}
+	r := ref{kind: refAbort, partition: c.partition, base: a.base, count: 1, producer: a.ProducerID, first: t.first, epoch: a.storedEpoch()}
 	e := &log.Entry{}
 	if commits(a.Batch) {
 		if err := w.markIfOvertaken(ctx, c, t, a); err != nil {
@@ -219,7 +235,7 @@ func (w *writer) noteGap(c *scan, a arrival) {
 	var text string
 	switch {
 	case a.what == arrivedTruncated:
-		text = fmt.Sprintf("partition %d of topic %s has lost its records from offset %d on; new ones below offset %d are not read", c.partition.Index, name, a.base, a.end)
+		text = describeLostTail(c.partition.Index, name, a.base, a.end)
 	case a.what == arrivedCompacted && isBeforeAdoption, a.what == arrivedCut && a.end <= from:
 		return // The records are older than the relation, or were read already.
 	case c.afterOwn && a.end == c.next+1:
@@ -236,6 +252,10 @@ func (w *writer) noteGap(c *scan, a arrival) {
 		text = fmt.Sprintf("partition %d of topic %s was not read for longer than its delete.retention.ms, so compaction may have removed deletes from offset %d on", c.partition.Index, name, from)
 	}
 	w.noteLoss(c.partition.Topic, text)
+}
+
+func describeLostTail(partition int32, topic string, from, to int64) string {
+	return fmt.Sprintf("partition %d of topic %s has lost its records from offset %d on; new ones below offset %d are not read", partition, topic, from, to)
 }
 
 // noteLoss stores a lasting alarm about a topic, unless it has one. That of the catalog's topic is about the whole log.
@@ -255,7 +275,7 @@ func (w *writer) noteProgress(now bool) {
 	var refs []ref
 	for _, c := range w.log.scanner.of() {
 		if c.next > c.noted && !c.awaits && len(refs) < roundAppends {
-			refs, c.noted = append(refs, ref{kind: refScanned, partition: c.partition, base: c.next}), c.next
+			refs, c.noted = append(refs, ref{kind: refScanned, partition: c.partition, base: c.next, epoch: c.lastEpoch}), c.next
 		}
 	}
 	w.notedAt = time.Now()

@@ -72,6 +72,8 @@ type ref struct {
 	producer  int64     // the producer id of a piece or marker
 	first     int64     // for a marker, the first offset of its transaction
 	opens     []opening // transactions that begin in the range
+	// epoch is 1 more than the leader epoch of the last offset up to the ref's end, or 0 if that is not known.
+	epoch int64
 }
 
 // opening is where a transaction begins in a partition.
@@ -79,6 +81,17 @@ type opening struct{ producer, first int64 }
 
 func (r *ref) end() int64 { return r.base + r.count }
 func (r *ref) own() bool  { return r.kind == refOwn || r.kind == refOwnAhead || r.kind == refPiece }
+
+// storedFields returns the fields that are stored as "records" and "first". No kind has a use for both, so the epoch takes the free place.
+func (r *ref) storedFields() (records, first *int64) {
+	switch r.kind {
+	case refCommit, refAbort:
+		return &r.epoch, &r.first
+	case refForeign, refUnreadable, refScanned, refRange:
+		return &r.records, &r.epoch
+	}
+	return &r.records, &r.first
+}
 
 // binding maps a topic of the log to a topic of the cluster.
 type binding struct {
@@ -145,9 +158,10 @@ func (r *ref) encode(p []byte) []byte {
 	p = binary.AppendUvarint(p, uint64(r.partition.Index))
 	p = binary.AppendUvarint(p, uint64(r.base))
 	p = binary.AppendUvarint(p, uint64(r.count))
-	p = binary.AppendUvarint(p, uint64(r.records))
+	records, first := r.storedFields()
+	p = binary.AppendUvarint(p, uint64(*records))
 	p = binary.AppendVarint(p, r.producer)
-	p = binary.AppendUvarint(p, uint64(r.first))
+	p = binary.AppendUvarint(p, uint64(*first))
 	p = binary.AppendUvarint(p, uint64(len(r.opens)))
 	for _, o := range r.opens {
 		p = binary.AppendVarint(p, o.producer)
@@ -180,10 +194,11 @@ func (d *decoder) ref(version byte) (r ref) {
 	r.partition.Topic = d.id()
 	r.partition.Index = int32(d.Uint() & 0x7fffffff)
 	r.base, r.count = d.offset(), d.offset()
+	records, first := r.storedFields()
 	if version > 1 {
-		r.records = d.offset()
+		*records = d.offset()
 	}
-	r.producer, r.first = d.Int(), d.offset()
+	r.producer, *first = d.Int(), d.offset()
 	for range d.CountOf(minOpeningBytes) {
 		r.opens = append(r.opens, opening{d.Int(), d.offset()})
 	}

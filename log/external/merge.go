@@ -31,6 +31,8 @@ type cursor struct {
 	published int64 // the value of next that waiting readers were last told
 	afterOwn  bool  // a record of ours ends at next, so our marker is still to come
 	awaits    bool  // the marker after our pieces (refPiece) is still to be found
+	doubtsOwn bool  // that record is from before the scan, and the broker may have lost it since
+	lastEpoch int64 // the ref.epoch of next
 	fence     int64 // the offset of a batch of ours that is not ordered yet
 	open      map[int64]*openTxn
 	recent    recent
@@ -41,7 +43,7 @@ type cursor struct {
 }
 
 func newCursor(ps *partition) cursor {
-	c := cursor{next: ps.Mark, noted: ps.Mark, afterOwn: ps.AfterOwn, awaits: ps.Awaited != nil, fence: noFence, open: map[int64]*openTxn{}}
+	c := cursor{next: ps.Mark, noted: ps.Mark, afterOwn: ps.AfterOwn, doubtsOwn: ps.AfterOwn, awaits: ps.Awaited != nil, fence: noFence, open: map[int64]*openTxn{}}
 	if ps.AfterOwn {
 		c.noted++ // The marker after our record needs no note.
 	}

@@ -3,6 +3,7 @@ package external
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -46,7 +48,8 @@ type ranger struct {
 	mu      struct {
 		sync.Mutex
 		stable map[log.Partition]int64
-		sizes  map[log.TopicID]int64 // bytes of an offset
+		epochs map[log.Partition]int64 // the ref.epoch of stable
+		sizes  map[log.TopicID]int64   // bytes of an offset
 		faults map[log.TopicID]rangeFault
 		// held are the stable offsets that a transaction has kept below the end for longer than markerWait.
 		held map[log.Partition]int64
@@ -60,6 +63,7 @@ type rangeFault struct {
 
 func (r *ranger) init() {
 	r.mu.stable, r.mu.sizes, r.mu.faults, r.mu.held = map[log.Partition]int64{}, map[log.TopicID]int64{}, map[log.TopicID]rangeFault{}, map[log.Partition]int64{}
+	r.mu.epochs = map[log.Partition]int64{}
 }
 
 // hasRanges reports whether appends name ranges of a topic. Only this log writes an internal topic, so each of its records has an append.
@@ -163,9 +167,20 @@ func (l *Log) listTogether(ctx context.Context, topics []log.Topic) offsetLister
 // findRanges sends the writer the stable offsets of a topic's partitions, and returns how many offsets have no Position yet.
 // Partitions that answer do not wait for the others.
 func (l *Log) findRanges(ctx context.Context, t log.Topic, list offsetLister) (offsets int64, _ error) {
-	stable, fault := l.listOffsets(ctx, t, list)
+	var listed kadm.ListedOffsets
+	stable, fault := l.listOffsets(ctx, t, func(ctx context.Context, topics ...string) (_ kadm.ListedOffsets, err error) {
+		listed, err = list(ctx, topics...)
+		return listed, err
+	})
+	b, _ := l.binding(log.Partition{Topic: t.ID}) // Without one, nothing is listed.
+	epochs := map[log.Partition]int64{}
 	for p, offset := range stable {
 		ps, _, err := l.state(p)
+		if err == nil && offset > ps.Ranged {
+			epochs[p] = max(int64(listed[b.Name][p.Index].LeaderEpoch)+1, 0)
+			err = l.checkRanged(ctx, p, b, &ps, epochs[p])
+			fault = cmp.Or(fault, err)
+		}
 		if offset < ps.Ranged {
 			fault = errs.New(errs.Unavailable, "partition %d has lost its records from offset %d on, and new ones below offset %d are not read", p.Index, offset, ps.Ranged)
 		}
@@ -189,8 +204,34 @@ func (l *Log) findRanges(ctx context.Context, t log.Topic, list offsetLister) (o
 	l.ranger.mu.Lock()
 	defer l.ranger.mu.Unlock()
 	maps.Copy(l.ranger.mu.stable, stable)
+	maps.Copy(l.ranger.mu.epochs, epochs)
 	signal(l.queue.wake)
 	return offsets, fault
+}
+
+// checkRanged raises an alarm if a partition has lost offsets that appends have named, although producers have used them again. That needs
+// another leader epoch than that of the last range.
+func (l *Log) checkRanged(ctx context.Context, p log.Partition, b binding, ps *partition, epoch int64) error {
+	if ps.RangedEpoch == 0 || ps.RangedEpoch == epoch {
+		return nil
+	}
+	broker, err := l.cluster.leader(ctx, place{b.Name, p.Index})
+	if err != nil {
+		return err
+	}
+	got, err := l.cluster.fetchAfter(ctx, l.cluster.client, broker, []ask{{b, p.Index, ps.Ranged, 1}}, []int32{int32(ps.RangedEpoch - 1)}, readUncommitted, 0)
+	switch {
+	case err != nil:
+		return err
+	case errors.Is(got[0].err, kerr.OffsetOutOfRange): // The reader of the range reports what retention has removed.
+		return nil
+	case got[0].err != nil:
+		l.cluster.forget(b.Name)
+		return got[0].err
+	case got[0].diverged < 0 || got[0].diverged >= ps.Ranged:
+		return nil
+	}
+	return l.RaiseLoss(ctx, p.Topic, describeLostTail(p.Index, b.Name, got[0].diverged, ps.Ranged))
 }
 
 // awaitsGrowth fails while the cluster has more partitions of a topic than the log. Producers may have placed the records that were just
@@ -252,6 +293,7 @@ func (l *Log) takeRanges() (refs []ref, more bool) {
 		ps, _, err := l.state(p)
 		if err != nil || stable <= ps.Ranged {
 			delete(r.mu.stable, p)
+			delete(r.mu.epochs, p)
 			continue
 		}
 		offsets, shard := int64(firstOffsets), log.ShardOf(p.Index, shards)
@@ -259,7 +301,8 @@ func (l *Log) takeRanges() (refs []ref, more bool) {
 			offsets = min(max(rangeBytes/size, leastOffsets), mostOffsets)
 		}
 		load[shard] += float64(stable-ps.Ranged) / float64(offsets)
-		refs, most = append(refs, ref{kind: refRange, partition: p, base: ps.Ranged, count: stable - ps.Ranged}), max(most, load[shard])
+		refs = append(refs, ref{kind: refRange, partition: p, base: ps.Ranged, count: stable - ps.Ranged, epoch: r.mu.epochs[p]})
+		most = max(most, load[shard])
 	}
 	for i := range refs {
 		refs[i].count = max(int64(float64(refs[i].count)/most), 1)

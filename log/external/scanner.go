@@ -102,6 +102,14 @@ func (a *arrival) isAheadOf(next int64) bool {
 	return a.end > next
 }
 
+// storedEpoch returns the ref.epoch of the arrival's end.
+func (a *arrival) storedEpoch() int64 {
+	if a.Bytes == nil {
+		return 0
+	}
+	return max(int64(a.LeaderEpoch)+1, 0)
+}
+
 type arrivalKind byte
 
 const (
@@ -128,6 +136,9 @@ func (s *scanner) follow() {
 				ps := l.mu.partition(p)
 				scans[p] = &scan{partition: p, topic: b, adopted: ps.Adopted, probe: l.follows.Load(), cursor: newCursor(ps),
 					inbox: inbox{fetched: ps.Mark, current: unixNano(l.mu.Time)}}
+				if ps.Epoch > 0 && !scans[p].probe {
+					scans[p].epoch, scans[p].epochEnd = int32(ps.Epoch-1), ps.Mark
+				}
 			}
 		}
 	}
@@ -432,6 +443,7 @@ func (s *scanner) passed(p log.Partition, end int64, awaits bool) {
 	defer s.mu.Unlock()
 	if c := s.mu.scans[p]; c != nil {
 		c.next, c.noted, c.afterOwn, c.awaits, c.fetched = end, end+1, true, awaits, max(c.fetched, end)
+		c.lastEpoch, c.doubtsOwn = 0, false
 	}
 }
 

@@ -44,10 +44,13 @@ type partition struct {
 	// Mark is the offset below which everything is ordered. AfterOwn is set if a record of ours ends there, so our marker follows.
 	Mark     int64
 	AfterOwn bool
-	Ranged   int64           // replaces Mark in a sharded topic, where only the records of other producers move it
-	Adopted  int64           // the partition's end when its topic was declared
-	Open     map[int64]int64 // first offset of the transactions that have not ended, by producer
-	Awaited  *awaited
+	Epoch    int64 // the ref.epoch of Mark
+	Ranged   int64 // replaces Mark in a sharded topic, where only the records of other producers move it
+	// RangedEpoch is the ref.epoch of Ranged. It is that of the leader who reported the offset, so it may be later than the last record's.
+	RangedEpoch int64
+	Adopted     int64           // the partition's end when its topic was declared
+	Open        map[int64]int64 // first offset of the transactions that have not ended, by producer
+	Awaited     *awaited
 
 	// scanned is Mark, or higher by what needed no Position.
 	scanned int64
@@ -146,12 +149,12 @@ func (s *summary) place(r *stretch) {
 		if r.count == 0 {
 			p.Start = max(p.Start, r.base)
 		}
-		fallthrough
-	case refRange:
 		p.Ranged = max(p.Ranged, r.end())
+	case refRange:
+		p.Ranged, p.RangedEpoch = max(p.Ranged, r.end()), r.epoch
 	}
 	if r.kind != refOwnAhead && r.end() >= p.Mark {
-		p.Mark, p.AfterOwn, p.scanned = r.end(), r.own(), max(p.scanned, r.end())
+		p.Mark, p.AfterOwn, p.Epoch, p.scanned = r.end(), r.own(), r.epoch, max(p.scanned, r.end())
 	}
 	if r.kind != refScanned {
 		p.End = max(p.End, r.end())
