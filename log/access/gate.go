@@ -19,7 +19,7 @@ type Gate struct {
 	Trusted []netip.Prefix
 	// Secure trusts no address, not even loopback, and has the listeners require TLS.
 	Secure bool
-	// Audit is called for every event and must not block. It may be nil.
+	// Audit is called for every event, and may wait until it is stored. It may be nil.
 	Audit func(Event)
 	// AwaitRoles waits until the Store has the changes that another node has acknowledged. It may be nil.
 	AwaitRoles func(context.Context)

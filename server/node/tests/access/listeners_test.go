@@ -5,6 +5,7 @@ import (
 	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/testenv"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -192,6 +194,25 @@ func TestLimitPerIP(t *testing.T) {
 }
 
 // Who came in, who did not, and who changed what can be asked for by SQL.
+func TestAnAnswerFollowsItsAuditEvent(t *testing.T) {
+	t.Parallel()
+	s := nodetest.Start(t)
+	createUsers(t, s, nil, "ann")
+	ann := fixture.ConnectAs(t, s, "ann")
+	var topic log.Topic
+	nodetest.Until(t, "the first event has created its topic", func() (exists bool) {
+		topic, exists = s.Log.Topic(node.AuditTopic)
+		return exists
+	})
+	nodetest.Eventually(t, ann, "SELECT count(*) FROM __audit", "1")
+	for i := range int64(20) {
+		_, err := pgx.Connect(t.Context(), fmt.Sprintf("postgres://nobody%d:wrong@%s/miracledb?sslmode=disable", i, s.PG))
+		if stored, _ := s.Log.Bounds(log.Partition{Topic: topic.ID}); err == nil || stored.End != i+2 {
+			t.Fatalf("refusal %d (%v) has left %d events", i, err, stored.End)
+		}
+	}
+}
+
 func TestAudit(t *testing.T) {
 	t.Parallel()
 	s := nodetest.Start(t)

@@ -166,3 +166,16 @@ func askRoutes(t *testing.T, f *fixture.FakeRoles, answers map[string]string, on
 			"application/json, text/event-stream")
 	}
 }
+
+func TestSetRoleAsksTheLeader(t *testing.T) {
+	t.Parallel()
+	f := fixture.StartWithRoles(t, node.Config{})
+	nodetest.Exec(t, f.Connect(t), "CREATE ROLE admins")
+	f.Follow(t)
+	c := f.Connect(t)
+	nodetest.Exec(t, c, "SET statement_timeout = '200ms'")
+	f.CutOff.Store(true)
+	defer f.CutOff.Store(false)
+	fixture.WantOutcomes(t, c, "SET ROLE admins", "57014", "SELECT set_config('role', 'admins', false)", "57014", "SET SESSION AUTHORIZATION admins", "57014",
+		"RESET ROLE", "", "SELECT set_config('application_name', 'a', false)", "a")
+}
