@@ -7,6 +7,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/processors/schedule"
 	"github.com/miracledb/miracledb/server/runner/changes"
 	"github.com/miracledb/miracledb/server/runner/tick"
@@ -35,6 +36,8 @@ type Env struct {
 	repaired bool
 	// stops has the Positions at which views had stopped before they were replaced. A replay must stop them there again (stops.go).
 	stops map[delta.RelationID][]recordedStop
+	// replayEnd is where the log ended at the start. It is zero on a replicated node.
+	replayEnd log.Position
 }
 
 // Open initializes the rest of an Env whose fields Options, Replay and Neighbours the caller has set.

@@ -18,6 +18,7 @@ const (
 	lostLookupTime ivm.Loss = "a table that it looks up has changed while it was not running"
 	lostPartOfStep ivm.Loss = "it stopped amid an append"
 	lostJoinedRows ivm.Loss = "events were joined with a view that was failing or stopped"
+	lostInReplay   ivm.Loss = "its earlier query stopped in a replay, and not in the original run: restore again with the original's --memory"
 )
 
 // ErrStateLost stops a view instead of computing it from what is left of its input, because its rows may be the only copy of the rest.

@@ -119,6 +119,9 @@ func (k *Task) start(ctx context.Context, t *Step, old *view, b *viewstore.Batch
 	if isReprocessed {
 		return viewstore.ResetProgress(b, rel.ID)
 	}
+	if k.hasStoppedOnlyInReplay(t, old) {
+		k.lose(lostInReplay)
+	}
 	return k.handOverProgress(t, old, b)
 }
 

@@ -61,7 +61,7 @@ func (o *Env) ReadStops() (ends []log.Position, _ error) {
 		return nil, nil
 	}
 	ctx := context.Background()
-	o.stops = map[delta.RelationID][]recordedStop{}
+	o.stops, o.replayEnd = map[delta.RelationID][]recordedStop{}, o.Log.End()
 	reader := catalog.FollowTopic(ctx, o.Log, 0)
 	for reader.Next(ctx) {
 		for _, r := range reader.Records {
@@ -90,4 +90,16 @@ func (k *Task) repeatStop(t *Step) {
 	if slices.ContainsFunc(k.o.stops[v.rel.ID], isPassed) {
 		k.stopView(version.ErrSuperseded)
 	}
+}
+
+// hasStoppedOnlyInReplay reports whether the replayed step t replaces a view that has missed events which it took in the original run, as
+// it may with less memory. The new query would get them instead.
+func (k *Task) hasStoppedOnlyInReplay(t *Step, old *view) bool {
+	rel := k.v.rel
+	isReplayed := !k.o.replayEnd.Less(t.To)
+	hasMissed := old.stopCause != nil && k.pause != nil && k.pause.After.Less(t.From)
+	if !isReplayed || !hasMissed || !rel.Final && !rel.KeepsRows || rel.Semantics < catalog.WatermarkSemantics || old.hasSameRowsAs(rel) {
+		return false
+	}
+	return !slices.ContainsFunc(k.o.stops[old.rel.ID], func(s recordedStop) bool { return !k.pause.After.Less(s.after) && old.rel.Version < s.belowVersion })
 }

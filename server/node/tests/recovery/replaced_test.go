@@ -97,3 +97,30 @@ func TestReplayRepeatsTheStopsOfAFinalView(t *testing.T) {
 		t.Errorf("the replay gives %s, want %s", got, want)
 	}
 }
+
+// With less memory the old query stops, and the new one would get events that it never had.
+func TestAViewFailsIfOnlyTheReplayHasStoppedIt(t *testing.T) {
+	t.Parallel()
+	s := nodetest.StartWith(t, node.Config{Memory: limit.GiB})
+	define := func(value string) string {
+		return "CREATE OR REPLACE MATERIALIZED VIEW f WITH (emit = 'on_window_close') AS SELECT window_start, sum(" + value + ") AS x FROM tumble(e, ts, '1 min') GROUP BY 1"
+	}
+	insert := func(minute, n int) string {
+		return fmt.Sprintf("INSERT INTO e VALUES ('2026-01-01 00:0%d:10', %d)", minute, n)
+	}
+	const rows, want = "SELECT string_agg(x::text, ',' ORDER BY window_start) FROM f", "32,32,32,-1"
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE e (ts timestamptz, n int) WITH (append_only, event_time = 'ts', watermark = '1 second')", define("length(md5(repeat('a', n)))"),
+		insert(0, 1), insert(1, 1), insert(2, 9_000_000), insert(3, 1), "TABLE f", define("-n"), insert(4, 1))
+	nodetest.Expect(t, c, rows, want)
+	replay := func(memory limit.Bytes, want string) {
+		s.Stop(t)
+		for _, store := range datadir.StoreFolders {
+			fixture.MustSucceed(t, os.RemoveAll(filepath.Join(s.Data, store)))
+		}
+		s = nodetest.StartWith(t, node.Config{Data: s.Data, Memory: memory})
+		fixture.WantOutcomes(t, s.Connect(t), rows, want)
+	}
+	replay(128*limit.MiB, "55000")
+	replay(limit.GiB, want)
+}
