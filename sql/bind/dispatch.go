@@ -26,6 +26,8 @@ func (a *analyzer) statement(n *pg.Node) (plan.Statement, error) {
 		return a.truncate(t.TruncateStmt)
 	case *pg.Node_DoStmt:
 		return a.do(t.DoStmt)
+	case *pg.Node_SecLabelStmt:
+		return a.securityLabel(t.SecLabelStmt)
 	case *pg.Node_CallStmt:
 		// A call of the built-in procedure retry_rejected goes on to definition, unless a user's procedure of that name fits it.
 		if fc := t.CallStmt.Funccall; builtinName(fc) != retryRejected || a.fitsRoutine(nil, fc, inWhere) {

@@ -324,15 +324,21 @@ func CheckLanguage(name string, o Options) error {
 
 // do checks DO, which calls a procedure that is not stored.
 func (a *analyzer) do(n *pg.DoStmt) (plan.Statement, error) {
-	r := &catalog.Routine{Name: "inline_code_block", Kind: catalog.Procedure, Language: "plpgsql", Result: row.Void, Volatility: "volatile"}
-	r.RefusesGoSyntax = true
+	language, body := "plpgsql", ""
 	for _, option := range n.Args {
 		if text, _ := parse.DefText(option.GetDefElem()); option.GetDefElem().Defname == "as" {
-			r.Body = text
+			body = text
 		} else {
-			r.Language = text
+			language = text
 		}
 	}
+	return a.inlineBlock(language, body, "DO")
+}
+
+// inlineBlock returns the call of a procedure without a name. word is the statement's command tag.
+func (a *analyzer) inlineBlock(language, body, word string) (plan.Statement, error) {
+	r := &catalog.Routine{Name: "inline_code_block", Kind: catalog.Procedure, Language: language, Body: body, Result: row.Void, Volatility: "volatile"}
+	r.RefusesGoSyntax = true
 	if r.Language == "sql" {
 		return nil, errs.SQL(codes.FeatureNotSupported, "language \"sql\" does not support inline code execution")
 	}
@@ -340,7 +346,7 @@ func (a *analyzer) do(n *pg.DoStmt) (plan.Statement, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &plan.Call{Procedure: &expr.Call{Func: funcOf(fn), Typ: fn.Result.Type}, Word: "DO"}, CheckLanguage(r.Language, a.o)
+	return &plan.Call{Procedure: &expr.Call{Func: funcOf(fn), Typ: fn.Result.Type}, Word: word}, CheckLanguage(r.Language, a.o)
 }
 
 // CheckBody finds the errors of a routine's body that show before it runs: those of syntax and of the types of variables, and in a

@@ -66,6 +66,8 @@ var builders = map[string]builder{
 	"pg_catalog.pg_range":                {given, constant},
 	"pg_catalog.pg_rewrite":              {pgRewrite, live},
 	"pg_catalog.pg_roles":                {pgRoles, live},
+	"pg_catalog.pg_seclabel":             {pgSeclabel, live},
+	"pg_catalog.pg_seclabels":            {pgSeclabel, live},
 	"pg_catalog.pg_sequence":             {pgSequence, live},
 	"pg_catalog.pg_sequences":            {pgSequences, live},
 	"pg_catalog.pg_settings":             {pgSettings, live},

@@ -459,26 +459,34 @@ func pgPolicy(c *scan) {
 	}
 }
 
+var policyCommands = map[string]string{"r": "SELECT", "a": "INSERT", "w": "UPDATE", "d": "DELETE", "*": "ALL"}
+
+func policyKind(p catalog.Policy) string {
+	if p.Restrictive {
+		return "RESTRICTIVE"
+	}
+	return "PERMISSIVE"
+}
+
+func (c *scan) policyRoles(p catalog.Policy) []string {
+	names := []string{}
+	for _, oid := range p.Roles {
+		name := c.roles().Name(oid)
+		if oid == catalog.Everybody {
+			name = "public"
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
 func pgPolicies(c *scan) {
-	commands := map[string]string{"r": "SELECT", "a": "INSERT", "w": "UPDATE", "d": "DELETE", "*": "ALL"}
 	for _, r := range c.users() {
 		for _, p := range r.Policies {
-			names := []string{}
-			for _, oid := range p.Roles {
-				name := c.roles().Name(oid)
-				if oid == catalog.Everybody {
-					name = "public"
-				}
-				names = append(names, name)
-			}
-			permissive := "PERMISSIVE"
-			if p.Restrictive {
-				permissive = "RESTRICTIVE"
-			}
 			_, using := c.policyCondition(r, p.Using)
 			_, check := c.policyCondition(r, p.Check)
-			c.add(fields{"schemaname": text(r.Schema), "tablename": text(r.Name), "policyname": text(p.Name), "permissive": text(permissive),
-				"roles": texts(names), "cmd": text(commands[p.Command]), "qual": using, "with_check": check})
+			c.add(fields{"schemaname": text(r.Schema), "tablename": text(r.Name), "policyname": text(p.Name), "permissive": text(policyKind(p)),
+				"roles": texts(c.policyRoles(p)), "cmd": text(policyCommands[p.Command]), "qual": using, "with_check": check})
 		}
 	}
 }

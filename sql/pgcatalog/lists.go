@@ -190,6 +190,7 @@ func pgDepend(c *scan) {
 				depend(rule, object{classOID, c.oidOf(on), 0}, 'n')
 			}
 			c.keyDependencies(r, wholes)
+			c.labelDependencies(r, func(class int, on delta.RelationID) { depend(relation, object{class, on, 0}, 'n') })
 		case catalog.Rejected:
 			depend(relation, object{foreignServerOID, serverOID, 0}, 'n')
 			if _, ok := c.snapshot.ByID(r.Of); ok {
