@@ -38,6 +38,8 @@ type Source struct {
 	Now bool
 	// Exact makes it an error that an append-only view is computed again with other rows. Otherwise its later rows follow.
 	Exact bool
+	// HoldsRows makes that an error after an erasure too.
+	HoldsRows bool
 }
 
 // Event is one change of one row.
@@ -179,7 +181,7 @@ func (s *Subscription) start() error {
 		if s.shapes[i] == nil || s.shapes[i].Relation != rel {
 			s.shapes[i] = feed.ShapeOf(rel)
 		}
-		if err := feed.Restarted(v, rel, source.From.After); err != nil && source.Exact {
+		if err := s.checkRows(v, rel, source); err != nil {
 			return err
 		}
 		st := &stream{head: Event{Source: i}}
@@ -195,6 +197,17 @@ func (s *Subscription) start() error {
 		if err := s.pull(st); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkRows fails if the rows of an append-only view were replaced, and its source must know that.
+func (s *Subscription) checkRows(v *version.Version, rel *catalog.Relation, source Source) error {
+	switch {
+	case source.HoldsRows:
+		return feed.Restarted(v, rel, source.From.After)
+	case source.Exact:
+		return s.bus.Feed.Outdated(v, rel, source.From.After)
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ func (b *Bus) Rows(ctx context.Context, rel *catalog.Relation, token string, sna
 	if !slices.EqualFunc(shape.Schema.Columns, columns[2:len(columns)-1-len(hidden)], func(c row.Column, t row.Type) bool { return c.Type.Same(t) }) {
 		return nil, redefined(rel)
 	}
-	source := Source{Relation: rel.ID, Now: token == "", Exact: true, From: feed.Place{Snapshot: snapshot}}
+	source := Source{Relation: rel.ID, Now: token == "", Exact: true, HoldsRows: snapshot || feed.HoldsRows(token), From: feed.Place{Snapshot: snapshot}}
 	if token != "" {
 		if source.From, err = b.Feed.Resume(ctx, rel, token); err != nil {
 			return nil, withState(err)
@@ -56,7 +56,7 @@ func (r *Rows) Next(ctx context.Context) ([]row.Row, error) {
 	if len(events) > 0 && (!events[0].Shape.SameColumns(r.shape) || relabeled(events[0].Shape, r.shape)) {
 		return nil, redefined(r.shape.Relation)
 	}
-	mark, empty := r.bus.Feed.TimelineMark(), r.owesToken && len(events) == 0
+	mark, empty := r.bus.Feed.MarkOf(r.shape.Relation, r.sources[0].HoldsRows), r.owesToken && len(events) == 0
 	r.owesToken = false
 	if empty {
 		nulls := slices.Repeat(row.Row{row.Null}, len(r.shape.Schema.Columns)+1+len(r.hidden))

@@ -34,7 +34,7 @@ func (o *Options) isViewOfEvents(rel *catalog.Relation) bool {
 
 // viewEvents visits the new rows of an append-only view for a subscriber that follows its events and keeps no rows (a follower). If the
 // view has been computed again, the rows that replaced the old ones are sent only to a follower that has received nothing. A follower that
-// had not received all of the old rows cannot continue, because the new rows do not have their Positions.
+// had not received all of the old rows can continue only after an erasure, because the new rows do not have their Positions.
 func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to log.Position, fn visitor) error {
 	of, err := r.columns(ctx, v)
 	if of == nil {
@@ -50,7 +50,14 @@ func (r *reader) viewEvents(ctx context.Context, v *version.Version, from, to lo
 		return of.RowsAt(ctx, to, r.inserted(fn))
 	case from.IsZero():
 	case from.Less(of.History.Expired):
-		return Restarted(v, r.rel, from)
+		q := r.findEventQuery(v, from)
+		if q == nil {
+			return Restarted(v, r.rel, from)
+		}
+		if err := r.computed(ctx, v, q, from, earlier(to, restarted), fn); err != nil || !restarted.Less(to) {
+			return err
+		}
+		from = restarted
 	default:
 		from = restarted
 	}
@@ -65,8 +72,17 @@ func (r *reader) viewHistory(ctx context.Context, v *version.Version, from Place
 		return err
 	}
 	after := from.After
-	if restarted := of.Derived.Restarted; after.Less(restarted) && !after.Less(of.History.Expired) {
+	switch restarted := of.Derived.Restarted; {
+	case !after.Less(restarted):
+	case !after.Less(of.History.Expired):
 		after = restarted
+	case from.Skip == 0: // A place among the rows of a tick does not say which event it has reached.
+		if q := r.findEventQuery(v, after); q != nil {
+			if err := r.computed(ctx, v, q, after, restarted, fn); err != nil {
+				return err
+			}
+			after = restarted
+		}
 	}
 	if !r.atCuts(v) {
 		return of.Appended(ctx, after, v.At, r.inserted(fn))

@@ -128,7 +128,8 @@ func (f *Feed) Resume(ctx context.Context, rel *catalog.Relation, text string) (
 	if err := f.o.checkMarked(text, t.from); err != nil {
 		return Place{}, err
 	}
-	return Place{After: t.from}, (&reader{o: &f.o, rel: rel}).known(ctx, t.from)
+	r := &reader{o: &f.o, rel: rel, followsView: f.o.isViewOfEvents(rel) && !HoldsRows(text)} // The reader of the changes finds out if the rows were replaced.
+	return Place{After: t.from}, r.known(ctx, t.from)
 }
 
 // Changes calls fn for every change of a relation from a place up to a version, ordered by Position and then by key or arrival. The same place gives the

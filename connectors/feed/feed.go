@@ -70,6 +70,8 @@ type Options struct {
 	Codec func(*catalog.Relation) (*ingest.Codec, error)
 	// Query plans the Query of a request. Its errors say why it cannot be followed, or that the user may not read it.
 	Query func(context.Context, Request) (Query, error)
+	// EventQuery returns the query that gives an append-only view's rows for each event of a keyed stream, or nil if there is none. It may be nil.
+	EventQuery func(*catalog.Snapshot, *catalog.Relation) *EventQuery
 	// Caller returns the search path of a user. If it is nil, the path is public.
 	Caller func(user string) (sql.Caller, error)
 	// Tally returns an empty tally, with which a replicated database sorts rows: see inSharedOrder.
@@ -130,8 +132,7 @@ func (f *Feed) Open(ctx context.Context, q Request) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, _ := version.CutTimeline(q.From)
-	holdsRows := q.Snapshot || strings.HasSuffix(from, mirrorMark)
+	holdsRows := q.Snapshot || HoldsRows(q.From)
 	if holdsRows && q.Follow {
 		return nil, errs.New(errs.Invalid, "follow cannot be used with a snapshot").WithHint("Begin with from=0/0.")
 	}

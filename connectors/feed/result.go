@@ -156,7 +156,7 @@ func (r *result) key(o origin, out row.Row) []byte {
 	b := make([]byte, 0, 32)
 	b = append(b, '"')
 	if r.rel.AppendOnly { // the members of a cluster agree on a row's ordinal, but not on its Position
-		if r.rel.Spread != nil { // see gather
+		if r.rel.Spread != nil || o.n < 0 { // see gather and computed
 			b = append(append(b, o.at.String()...), ':')
 		}
 		return append(strconv.AppendInt(b, o.n, 10), '"')

@@ -134,7 +134,7 @@ func (e *Exporter) unchanged(ctx context.Context, v *version.Version) bool {
 	if e.rel.OnlyAdds() {
 		return e.feed.StreamRows(ctx, v, e.rel, e.at, e.at, func(row.Row) error { return errChanged }) == nil
 	}
-	from, err := e.feed.Resume(ctx, e.rel, e.at.String()+e.feed.TimelineMark())
+	from, err := e.feed.Resume(ctx, e.rel, e.at.String()+e.feed.MarkOf(e.rel, true))
 	return err == nil && e.feed.Changes(ctx, v, feed.ShapeOf(e.rel), from, func(feed.Change) error { return errChanged }) == nil
 }
 

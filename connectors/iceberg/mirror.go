@@ -39,7 +39,7 @@ func (c *commit) exportMirror(ctx context.Context, v *version.Version) (changes 
 	defer func() { c.mirror.sweep(dir) }()
 	if s, current := c.mirror, c.table.CurrentSnapshot(); s != nil && current != nil && s.Snapshot == current.SnapshotID && s.Signature == signature && !v.At.Less(s.Position) {
 		var from feed.Place
-		if from, err = c.feed.Resume(ctx, c.rel, s.Position.String()+c.feed.TimelineMark()); err == nil {
+		if from, err = c.feed.Resume(ctx, c.rel, s.Position.String()+c.feed.MarkOf(c.rel, true)); err == nil {
 			changes, err = c.writeMirror(ctx, v, *s, from)
 		}
 		if !errors.Is(err, errStale) && !errors.Is(err, fs.ErrNotExist) && !errs.Is(err, errs.NotFound) && !errs.Is(err, errs.Corrupt) {

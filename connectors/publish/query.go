@@ -7,12 +7,14 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/exec"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/optimize"
+	"github.com/miracledb/miracledb/sql/parametric"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/schemachange"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -45,6 +47,35 @@ func newRowQuery(r *schemachange.Records) (q *rowQuery, err error) {
 		q.filter, err = expr.CompilePredicate(r.Filter)
 	}
 	return q, err
+}
+
+// EventQueryOf implements feed.Options.EventQuery.
+func EventQueryOf(snap *catalog.Snapshot, view *catalog.Relation) *feed.EventQuery {
+	settings, err := plan.SettingsOfView(view)
+	definition := func(of *catalog.Relation) plan.Node {
+		if of.Semantics != view.Semantics {
+			return nil
+		}
+		return schemachange.PerEventQuery(of, snap, settings)
+	}
+	query := definition(view)
+	if err != nil || query == nil {
+		return nil
+	}
+	f, err := parametric.Follow(query, definition)
+	if err != nil || f.Source.Events == nil {
+		return nil
+	}
+	readsOthers := false
+	plan.EachNode(f.Whole, func(n plan.Node) {
+		scan, isScan := n.(*plan.Scan)
+		readsOthers = readsOthers || isScan && scan.Relation.ID != f.Source.ID
+	})
+	q := &rowQuery{source: f.Source, settings: settings.ForView(view.Semantics)}
+	if q.view, err = exec.Prepare(optimize.Optimize(f.Whole)); err != nil || readsOthers {
+		return nil
+	}
+	return &feed.EventQuery{Stream: f.Source, Rows: q.evaluate}
 }
 
 // evaluate returns the published rows for a stored row of the source. They last until the next call.

@@ -18,20 +18,21 @@ import (
 // publisher, which runs the publications. It must precede the runner, which asks the publisher what history it needs.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{
-		Log:      n.Log,
-		Catalog:  n.Catalog,
-		Tables:   n.Tables,
-		Views:    n.Views,
-		Versions: n.Versions,
-		Codec:    n.codec,
-		Query:    n.planLiveQuery,
-		Shards:   n.shards,
-		Frozen:   n.traits.Frozen,
-		Split:    n.dir.Meta.Split,
-		Tally:    n.spill.NewTally,
-		Spill:    n.spill,
-		Memory:   n.budget.Subscribers(),
-		Caller:   func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) },
+		Log:        n.Log,
+		Catalog:    n.Catalog,
+		Tables:     n.Tables,
+		Views:      n.Views,
+		Versions:   n.Versions,
+		Codec:      n.codec,
+		Query:      n.planLiveQuery,
+		EventQuery: publish.EventQueryOf,
+		Shards:     n.shards,
+		Frozen:     n.traits.Frozen,
+		Split:      n.dir.Meta.Split,
+		Tally:      n.spill.NewTally,
+		Spill:      n.spill,
+		Memory:     n.budget.Subscribers(),
+		Caller:     func(user string) (sql.Caller, error) { return n.term().Database.Caller(user) },
 	})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}

@@ -54,6 +54,25 @@ func RunsIn(rel *catalog.Relation, snap *catalog.Snapshot, session expr.Settings
 	return err == nil && plan.ConflictingSettings(rel, q, session) == 0
 }
 
+// PerEventQuery returns the query of a materialized view, unless running it for each event by itself, under the given settings, could give other
+// rows than the view has. Then it returns nil.
+func PerEventQuery(view *catalog.Relation, snap *catalog.Snapshot, settings expr.Settings) plan.Node {
+	dependsOnHistory := view.Temporal || view.KeepsRows || view.Final || view.Expires()
+	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() {
+		return nil
+	}
+	query, err := ViewQuery(view, snap)
+	if err != nil || plan.ConflictingSettings(view, query, settings) != 0 {
+		return nil
+	}
+	plan.EachNode(query, func(n plan.Node) {
+		if plan.HasSubquery(n) { // A later change in the subquery's table may add a view row for an earlier event.
+			query = nil
+		}
+	})
+	return query
+}
+
 // ViewQuery binds the query of a materialized view, without regard to privileges.
 func ViewQuery(rel *catalog.Relation, snap *catalog.Snapshot) (plan.Node, error) {
 	list, err := parse.Parse(rel.Query)

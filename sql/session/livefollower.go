@@ -87,22 +87,11 @@ func (s *Session) bindFollower(ctx context.Context, p *prepared, r StandingReque
 // the view's rows from each event. It returns nil if that could give other rows than the view has, for example because the view depends on
 // earlier events, or because this session has another time zone or DateStyle.
 func (s *Session) perEventDefinition(snap *catalog.Snapshot, view *catalog.Relation) plan.Node {
-	// The view must only gain rows, each of which follows from one event alone. It must not skip the events on which its query fails
-	// (SkipsFaults), and RunsIn checks that the session's settings give the same rows as the view's.
-	dependsOnHistory := view.Temporal || view.KeepsRows || view.Final || view.Expires()
-	if !view.AppendOnly || dependsOnHistory || view.SkipsFaults() || !schemachange.RunsIn(view, snap, s.parsedSettings().Settings) {
-		return nil
-	}
-	query, err := schemachange.ViewQuery(view, snap)
+	query := schemachange.PerEventQuery(view, snap, s.parsedSettings().Settings)
 	stylesDifferFromView := !s.hasCircuitStyles() || s.Format().Style != row.Style{}
-	if err != nil || stylesDifferFromView && mayReadStyles(query) {
+	if query != nil && stylesDifferFromView && mayReadStyles(query) {
 		return nil
 	}
-	plan.EachNode(query, func(n plan.Node) {
-		if plan.HasSubquery(n) { // A later change in the subquery's table may add a view row for an earlier event.
-			query = nil
-		}
-	})
 	return query
 }
 

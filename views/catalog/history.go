@@ -22,6 +22,8 @@ type history struct {
 	retyped map[delta.RelationID]log.Position
 	// created is when a materialized view got its first definition.
 	created map[delta.RelationID]log.Position
+	// recomputed lists when an append-only view got a definition that computes its rows again.
+	recomputed map[delta.RelationID][]log.Position
 	// widths has, for each view whose query an earlier release has stored (it is not Canonical), the number of columns that each of its
 	// relations had when the query was stored.
 	widths map[delta.RelationID]map[delta.RelationID]int
@@ -31,12 +33,13 @@ type history struct {
 
 func newHistory() history {
 	return history{
-		taken:    map[qualifiedName]log.Position{},
-		vacated:  map[qualifiedName]log.Position{},
-		reshaped: map[delta.RelationID]log.Position{},
-		retyped:  map[delta.RelationID]log.Position{},
-		created:  map[delta.RelationID]log.Position{},
-		widths:   map[delta.RelationID]map[delta.RelationID]int{},
+		taken:      map[qualifiedName]log.Position{},
+		vacated:    map[qualifiedName]log.Position{},
+		reshaped:   map[delta.RelationID]log.Position{},
+		retyped:    map[delta.RelationID]log.Position{},
+		created:    map[delta.RelationID]log.Position{},
+		recomputed: map[delta.RelationID][]log.Position{},
+		widths:     map[delta.RelationID]map[delta.RelationID]int{},
 	}
 }
 
@@ -86,6 +89,9 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	if moved && after != nil && after.PartOf == 0 {
 		h.taken[after.key()] = at
 	}
+	if !isCreatedOrDropped && after.AppendOnly && !after.SameRows(before) {
+		h.recomputed[id] = append(h.recomputed[id], at)
+	}
 	switch {
 	case before == nil:
 		if after != nil && after.Kind == MaterializedView {
@@ -93,6 +99,7 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 		}
 	case after == nil:
 		delete(h.created, id)
+		delete(h.recomputed, id)
 		delete(h.reshaped, id)
 	case gainsOnlySystemColumns(before, after): // No earlier query reads them.
 	case !slices.EqualFunc(before.Columns, after.Columns, readsSameValue) || after.Kind == View && before.Query != after.Query:
@@ -180,6 +187,19 @@ func (c *Catalog) Created(r *Relation) log.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.history.created[r.ID]
+}
+
+// IsOnlyErased reports whether an append-only view existed at a Position, and nothing but erasures has had it computed again since.
+func (c *Catalog) IsOnlyErased(view *Relation, since log.Position) bool {
+	_, erasures := c.SplitErasures(since)
+	erasedAt := map[log.Position]bool{}
+	for _, e := range erasures {
+		erasedAt[e.At] = erasedAt[e.At] || slices.Contains(e.Views, view.ID)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := &c.mu.history
+	return !since.Less(h.created[view.ID]) && !slices.ContainsFunc(h.recomputed[view.ID], func(at log.Position) bool { return since.Less(at) && !erasedAt[at] })
 }
 
 // Reshaped returns the last Position at which a relation's name, key or columns changed. Its stored rows have had one form since then.

@@ -74,3 +74,26 @@ func TestFollowersOfAViewKeepTheirPlace(t *testing.T) {
 	fixture.AwaitLine(t, connected, "must_resnapshot") // the replacement is another relation, with a history of its own
 	wantEvents(t, from("0/0"), 11, 13)
 }
+
+func TestReadersOfAViewThatAreBehindGoOnAfterErasures(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE MATERIALIZED VIEW items AS SELECT i AS n FROM e, unnest(ARRAY[n, n]) i", "CREATE MATERIALIZED VIEW odd AS SELECT n FROM items WHERE n % 2 = 1",
+		"INSERT INTO e (k, n) VALUES ('bob', 1), ('ann', 1)")
+	behind := nodetest.Text(t, c, "SELECT max(_token) FROM changes('odd', since => '0/0', follow => false)")
+	mirrored := nodetest.Text(t, c, "SELECT max(_token) FROM changes('odd', snapshot => true, follow => false)")
+	nodetest.Exec(t, c, "INSERT INTO e (k, n) VALUES ('bob', 1), ('ann', 2), ('ann', 3)", "SELECT erase_key('e', 'bob')", "INSERT INTO e (k, n) VALUES ('eve', 5), ('ann', 1)")
+	awaitErasure(t, c, nodetest.Text(t, c, "SELECT erase_key('e', 'eve')"))
+	nodetest.Exec(t, c, "INSERT INTO e (k, n) VALUES ('ann', 7)")
+	s.Stop(t)
+	s = nodetest.StartOn(t, s.Data)
+	c = s.Connect(t)
+	since := func(view, token string) string {
+		return "SELECT string_agg(n::text, ' ') FROM changes('" + view + "', since => '" + token + "', follow => false)"
+	}
+	fixture.WantOutcomes(t, c, since("items", behind), "2 2 3 3 1 1 7 7", since("odd", behind), "3 3 1 1 7 7", since("odd", mirrored), "55000")
+	if got, _ := readUntilCaughtUp(t, fixture.SubscribeEvents(t, s.HTTP, "relation=odd&from="+url.QueryEscape(behind))); got != `{"n":3}{"n":3}{"n":1}{"n":1}{"n":7}{"n":7}` {
+		t.Errorf("a subscriber gets %s", got)
+	}
+	fixture.WantOutcomes(t, c, "SELECT remove_events('e', 'n = 3')", "1", since("odd", behind), "55000")
+}
