@@ -165,6 +165,36 @@ func TestEventsWithoutAKeyAreNotTakenBack(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT _value::json->'n' FROM out_v ORDER BY _offset", "1\n2")
 }
 
+func TestEventsThatCannotBeTakenBackMayBeAddedTo(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	for name, options := range map[string]string{"keyless": "", "keyed": ", key = 'k'", "avro": ", format = 'avro'", "debezium": ", format = 'debezium'"} {
+		own := strings.NewReplacer("#", name).Replace
+		define := func(value, filter string) string {
+			return own("CREATE OR REPLACE MATERIALIZED VIEW v# AS SELECT k, " + value + " AS n FROM e# WHERE " + filter)
+		}
+		wantSent := func(count string) {
+			t.Helper()
+			nodetest.Eventually(t, c, own("SELECT count(*) >= "+count+" FROM out#"), "t")
+			settle(t, c)
+			nodetest.Expect(t, c, own("SELECT count(*), (SELECT count(*) FROM v#) FROM out#"), count+"|"+count)
+		}
+		nodetest.Exec(t, c, own("CREATE TABLE e# (k int NOT NULL, n text) WITH (append_only)"), define("n::int", "n <> '0'"),
+			own("CREATE PUBLICATION p# FOR TABLE v# WITH (topic = 'out#', publish = 'insert'"+options+")"), own("INSERT INTO e# VALUES (1, '1'), (1, '0'), (1, '1')"))
+		wantSent("2")
+		nodetest.Exec(t, c, own("INSERT INTO e# VALUES (1, '2.0')"), own("INSERT INTO e# VALUES (1, '3')"))
+		nodetest.Refused(t, c, define("n::numeric::int + 1", "true"), "2BP01")
+		nodetest.Refused(t, c, define("n::numeric::int", "true")+";"+define("n::numeric::int", "n <> '1'"), "2BP01")
+		nodetest.Exec(t, c, define("n::numeric::int", "n <> '0'"), own("INSERT INTO e# VALUES (1, '4')"))
+		wantSent("5")
+		nodetest.Exec(t, c, define("n::numeric::int", "true"))
+		wantSent("6")
+	}
+	for _, topic := range []string{"outkeyless", "outkeyed"} {
+		nodetest.Expect(t, c, "SELECT string_agg(_value::json->>'n', ' ' ORDER BY _offset) FROM "+topic, "1 1 2 3 4 0")
+	}
+}
+
 func TestTopicsAndTagsFollowNames(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'a'), (2, 'a')", "CREATE TABLE b (id int PRIMARY KEY, v text); INSERT INTO b VALUES (2, 'b'), (3, 'b')",

@@ -16,7 +16,7 @@ import (
 // This file compares the records of a topic with the rows of a relation, group by group. How a consumer finds a row decides the groups:
 //
 //   - By its key. The last record of a key is its row. If a key may have several events, its rows are its records since its last tombstone.
-//   - By all its values, if it has no key, or if it is in Debezium's format and its key may repeat. Such rows are counted.
+//   - By all its values, if it has no key, or if its key may repeat and it is in Debezium's format or cannot be deleted. Such rows are counted.
 
 // fact is one entry of the sort: a record of the topic, or a row of the relation. Sorted by their encoding, the facts of a group are
 // together: first its records by partition and offset, and then its rows by number.
@@ -74,7 +74,7 @@ func (r *reconciliation) add(f fact, weight int64) error {
 }
 
 func (r *reconciliation) isCounted(key []byte) bool {
-	return key == nil || r.reader.isDebezium && !r.records.HasUniqueKey()
+	return key == nil || (r.reader.isDebezium || !r.wanted[feed.Delete]) && !r.records.HasUniqueKey()
 }
 
 // addRow takes in the record that a copy would write for a row.

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/views"
 )
@@ -210,7 +211,8 @@ func TestRights(t *testing.T) {
 }
 
 func TestDumpAndRestore(t *testing.T) {
-	s := nodetest.Start(t)
+	config := node.Config{WebhookHosts: []string{"127.0.0.1:1"}}
+	s := nodetest.StartWith(t, config)
 	bin, err := testenv.PostgresBin()
 	testenv.Need(t, "PostgreSQL", err)
 	run := func(program, input string, args ...string) string {
@@ -226,9 +228,24 @@ func TestDumpAndRestore(t *testing.T) {
 		`CREATE PUBLICATION "P 1" FOR TABLE t, v WITH (topic = 'out', format = 'debezium', publish = 'insert, delete')`, "CREATE PUBLICATION every FOR ALL TABLES",
 		"GRANT SELECT ON out TO PUBLIC", `CREATE TABLE e (k text OPTIONS (header 'it''s-id'), _offset bigint, o bigint OPTIONS (metadata 'offset')) WITH (append_only)`,
 		"INSERT INTO e VALUES ('a'), ('b')", "CREATE VIEW plain AS SELECT k, o FROM e",
-		"CREATE PUBLICATION events FOR TABLE e (k) WHERE (o > 0), plain WHERE (k <> '') WITH (topic = 'events')")
-	restored := nodetest.Start(t)
-	run("psql", run("pg_dump", "", s.DSN()), "-X", "-vON_ERROR_STOP=1", restored.DSN())
+		"CREATE PUBLICATION events FOR TABLE e (k) WHERE (o > 0), plain WHERE (k <> '') WITH (topic = 'events')",
+		"CREATE PUBLICATION hook FOR TABLE t WITH (webhook = 'http://127.0.0.1:1/classified', batch_size = 7, enabled = false)",
+		"CREATE TABLE z (n bigint)", "CREATE FUNCTION sees(z) RETURNS bool RETURN $1.n = 0", "ALTER MATERIALIZED VIEW v SET (row_security = 'on')",
+		`ALTER TABLE v FORCE ROW LEVEL SECURITY; CREATE POLICY "it's $$" ON v FOR SELECT USING (count IN (SELECT n FROM z WHERE sees(z)) OR current_user = 'a\b')`,
+		"CREATE POLICY narrow ON v AS RESTRICTIVE TO pg_monitor, miracledb USING (count < 5)")
+	restored := nodetest.StartWith(t, config)
+	dump := run("pg_dump", "", s.DSN())
+	if strings.Contains(dump, "classified") {
+		t.Errorf("the dump has the webhook's path:\n%s", dump)
+	}
+	run("psql", dump, "-X", "-vON_ERROR_STOP=1", restored.DSN())
+	nodetest.Expect(t, restored.Connect(t), "SELECT name, state FROM miracledb_publications ORDER BY 1", "P 1|disabled\nevents|disabled\nevery|inactive\nhook|disabled")
+	for _, query := range []string{"TABLE pg_policies", "SELECT relforcerowsecurity FROM pg_class WHERE relname = 'v'",
+		"SELECT name, o FROM miracledb_publications, unnest(options) o WHERE o !~ '^(enabled|publish)' ORDER BY 1, 2"} {
+		nodetest.Expect(t, restored.Connect(t), query, nodetest.Text(t, s.Connect(t), query))
+	}
+	nodetest.Refused(t, s.Connect(t), "SECURITY LABEL FOR miracledb ON MATERIALIZED VIEW v IS 'DROP TABLE z'", "22023")
+	nodetest.Refused(t, s.Connect(t), "SECURITY LABEL FOR selinux ON TABLE z IS 'system_u'", "22023")
 	const describe = "\\dRp+\n\\d t\nSELECT * FROM e ORDER BY k;\nSELECT attoptions FROM pg_attribute WHERE attrelid = 'e'::regclass ORDER BY attnum;\n"
 	if got, want := run("psql", describe, "-X", restored.DSN()), run("psql", describe, "-X", "-vON_ERROR_STOP=1", s.DSN()); got != want || !strings.Contains(got, `"public.v"`) {
 		t.Errorf("restored:\n%s\nwant\n%s", got, want)

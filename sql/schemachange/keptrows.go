@@ -247,8 +247,10 @@ func (d *definer) keepsOnlyForPublications(old *catalog.Relation) error {
 		return nil
 	}
 	return cannotCorrect(d.s.snapshot(), m, sent).
-		WithHint("%s To keep the old rows, and apply the new query to later events only, replace the materialized view WITH (discard_expired).", adviceToRepublish)
+		WithHint("%s %s", adviceToRepublish, adviceToKeepSent)
 }
+
+const adviceToKeepSent = "To keep the old rows, and apply the new query to later events only, replace the materialized view WITH (discard_expired)."
 
 // extendsColumns reports whether rel stores the columns of old first, in the same way.
 func extendsColumns(old, rel *catalog.Relation) bool {
@@ -260,6 +262,9 @@ func extendsColumns(old, rel *catalog.Relation) bool {
 // placeRows decides how rel, which replaces the materialized view old, is stored and whether it keeps the rows of old. It reports whether
 // rel has the same id.
 func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error) {
+	if err := d.deferSentEvents(old, rel); err != nil {
+		return false, err
+	}
 	streams := old.AppendOnly || rel.AppendOnly || old.Final
 	reliedOn := streams && d.isReliedOn(old)
 	if reliedOn && !old.AppendOnly { // its rows stay where they are

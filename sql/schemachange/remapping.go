@@ -136,7 +136,7 @@ func (d *definer) takesBack(r *Records) bool {
 func (d *definer) findIrrevocable(view *catalog.Relation) *catalog.Member {
 	snap := d.s.snapshot()
 	for _, m := range findMembers(snap, view) {
-		if !isSending(m) && m.Continues == 0 {
+		if !isSending(m) && m.Continues == 0 || view.ID == d.gaining {
 			continue
 		}
 		if plan, err := planUnchecked(snap, snap.PublicationByID(m.Publication), m); err != nil || !plan.Retracts() && !d.takesBack(plan) {

@@ -161,6 +161,9 @@ func (d *definer) beginMember(m *catalog.Member) error {
 		if !stays {
 			return nil
 		}
+		if err := d.checkOnlyGains(continued, is, canReconcile && topic.isComplete); err != nil {
+			return err
+		}
 	}
 	return d.takeOver(is, topic, canReconcile)
 }
