@@ -216,6 +216,7 @@ func (c *compiler) sessions(n *plan.Window, need map[int]bool) (*nodeOutput, err
 			label += " with their last time"
 		}
 		label += onClose
+		c.timed.holdsSessions = true
 		if spec.Watermark, err = c.sessionWatermark(n, func(watermark int64) bool { return sessions.Due(watermark) }); err != nil {
 			return nil, err
 		}

@@ -117,6 +117,8 @@ type timedCircuit struct {
 
 	// hasSequence says that the graph has an op.Sequence, which holds rows until the watermark has passed them and then processes them in time order.
 	hasSequence bool
+	// holdsSessions says that it has an op.Sessions which holds rows until the watermark has closed their session.
+	holdsSessions bool
 	// eventLifetime is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
 	eventLifetime int64
 

@@ -30,17 +30,22 @@ import (
 // background (Moment.Ahead), where watermarks cannot move. This is only advice to the caller. canFillByTime decides for each actual backfill.
 func (p *Program) FillsByTime() bool { return p.timed.hasSequence && p.AppendOnly }
 
-// canFillByTime reports whether the backfill that is about to start may move the watermarks while it reads the stored rows. Two kinds of views
-// qualify: those for which Program.FillsByTime is true, and append-only views with emit = 'on_window_close' whose watermarks follow from the
-// stored rows alone.
-func (t *timedCircuit) canFillByTime() bool {
+// ClosesSessionsByTime is the same advice for a view of session windows, whose backfill would otherwise hold every stored row until its end.
+func (p *Program) ClosesSessionsByTime() bool { return p.timed.holdsSessions && p.timed.closesAlone() }
+
+// closesAlone reports whether the view is append-only, has emit = 'on_window_close', and has watermarks that follow from the stored rows alone.
+func (t *timedCircuit) closesAlone() bool {
 	// The watermarks of sharded streams depend on the other shards too. A view that merges the results of shards (t.arrivals) gets its
 	// watermarks from those shards.
 	hasLocalWatermarks := t.finalWatermarks != nil && !t.finalWatermarks.isSharded && t.arrivals == nil
-	// closesAlone identifies the second kind of view. It excludes a view that filters its output after the split of a shard (t.ownsRow). Step
-	// applies that filter to the windows that close after an ordinary backfill, whereas stepStored applies none.
-	closesAlone := t.program.AppendOnly && hasLocalWatermarks && t.ownsRow == nil
-	if !closesAlone && !t.program.FillsByTime() {
+	// Step applies the filter of a split shard (t.ownsRow) to the windows that close after an ordinary backfill, whereas stepStored applies none.
+	return t.program.AppendOnly && hasLocalWatermarks && t.ownsRow == nil
+}
+
+// canFillByTime reports whether the backfill that is about to start may move the watermarks while it reads the stored rows. Two kinds of views
+// qualify: those for which Program.FillsByTime or closesAlone is true.
+func (t *timedCircuit) canFillByTime() bool {
+	if !t.closesAlone() && !t.program.FillsByTime() {
 		return false
 	}
 	// Two cases rule out both kinds of views. State that was copied from a replaced view (Inherited) already includes the stored rows, which

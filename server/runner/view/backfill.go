@@ -345,6 +345,7 @@ func (b *Backfill) storeDelta(t *Step, d delta.Delta) error {
 //   - The view has a state machine that processes rows once the watermark has passed them (FillsByTime). A backfill cannot advance the
 //     watermark, because rows that arrive meanwhile must not count as late, so the state machine would hold all stored rows.
 //   - The view reads a downsampling view with a retention. Followers and replays must agree on which time buckets had expired.
+//   - The view is new, and closes session windows, which would likewise hold all stored rows. No old rows could serve meanwhile.
 //   - Both views have emit = 'on_window_close' and the new view is append-only, so it needs to know how much input the old one has
 //     processed, unless it is reprocessed.
 //   - The replaced view keeps the results of expired input, so the new view needs its stored rows.
@@ -366,7 +367,7 @@ func (b *Backfill) MustComputeInStep(snap *catalog.Snapshot, same, old *Task) bo
 		return true
 	}
 	if old == nil {
-		return false
+		return v.program.ClosesSessionsByTime()
 	}
 	was := old.Latest()
 	if was.Rel.Final && v.rel.Final && v.rel.AppendOnly && v.rel.Reprocessed == was.Rel.Reprocessed {

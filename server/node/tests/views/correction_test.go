@@ -171,3 +171,13 @@ func TestACorrectedEventWithoutATimeIsNoGap(t *testing.T) {
 	p.expect("summed", "1 1|0")
 	p.expectInexact("")
 }
+
+func TestANewViewOfSessionsHoldsOnlyTheOpenOnes(t *testing.T) {
+	t.Parallel()
+	c := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE hits (who text, at timestamptz) WITH (append_only, event_time = 'at', watermark = '1 second')",
+		"INSERT INTO hits SELECT md5(g::text), timestamptz '2026-01-01Z' + h * interval '1 hour' FROM generate_series(1, 150) h, generate_series(1, 1000) g ORDER BY h",
+		"CREATE MATERIALIZED VIEW visits WITH (emit = 'on_window_close') AS SELECT who, window_start, count(*) FROM session(hits, at, '10 minutes', who) GROUP BY 1, 2")
+	nodetest.Expect(t, c, "SELECT count(*) FROM visits", "149000")
+	nodetest.Expect(t, c, "SELECT state_disk_bytes FROM miracledb_views", "0")
+}
