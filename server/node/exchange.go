@@ -21,13 +21,14 @@ type exchangeFault struct {
 	sync.Mutex
 	err   error
 	since time.Time
+	holds exchange.Holds // has its own mutex
 }
 
 // runExchange carries the shards' partial results into the log while the node leads. A node that holds all rows runs it too, because views
 // stay divided into stages when a sharded database is restored elsewhere.
 func (n *Node) runExchange(ctx context.Context, t *term) error {
 	return exchange.Run(ctx, exchange.Options{Exempt: n.Runner.Exempt, Log: t.Log, Sequencer: t.Sequencer, Catalog: n.Catalog, Tables: n.Tables, Versions: n.Versions,
-		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: clock.OrSystem(n.config.Log.Clock),
+		Shards: n.shards, Feed: n.Bus.Feed, Tally: n.spill.NewTally, Clock: clock.OrSystem(n.config.Log.Clock), Holds: &n.exchange.holds,
 		Failed: func(err error) {
 			n.exchange.Lock()
 			defer n.exchange.Unlock()

@@ -195,6 +195,7 @@ func (n *Node) healthOfViews(ctx context.Context, h *httpapi.Health, v httpapi.V
 	}
 	for _, s := range n.Runner.Status() {
 		if v.Sees(s.Relation) {
+			s.Lateness = slices.Concat(s.Lateness, n.exchange.holds.Warnings(n.Catalog.Current(), s.Relation))
 			version.Inspect(n.Versions, s.Relation, func(at *version.Version) { h.Alarms = append(h.Alarms, viewAlarms(at, &s, v, n.Runner.Now())...) })
 			h.Alarms = slices.Concat(h.Alarms, lagAlarms(&s, v), n.definitionAlarms(&s, v))
 		}

@@ -92,22 +92,24 @@ type Node struct {
 	temporaries *temporary.Store
 	spill       *spill.Space
 
-	gate         *access.Gate
-	auditQueue   chan access.Event
-	metrics      *metrics
-	streams      losses.Streams
-	exchange     exchangeFault
-	started      time.Time
-	runningSince time.Time // when Run was called
-	announced    sync.Once
-	kafka        atomic.Pointer[kafka.Server]                               // nil while no Kafka server runs
-	listeners    struct{ kafka, kafkaTLS, pg, pgLeader, http net.Listener } // kafkaTLS and pgLeader may be nil
-	tls          struct{ kafka, pg, http *certs.Files }                     // nil without TLS
-	certificates []certificate
-	recovered    chan struct{} // closed when sessions and appends are admitted
-	ready        chan struct{} // see Ready
-	failed       chan error    // receives the fatal errors of the stores
-	closers      []func() error
+	gate       *access.Gate
+	auditQueue chan pendingAudit
+	// isAuditStalled is set from when an event has waited in vain until one is stored.
+	isAuditStalled atomic.Bool
+	metrics        *metrics
+	streams        losses.Streams
+	exchange       exchangeFault
+	started        time.Time
+	runningSince   time.Time // when Run was called
+	announced      sync.Once
+	kafka          atomic.Pointer[kafka.Server]                               // nil while no Kafka server runs
+	listeners      struct{ kafka, kafkaTLS, pg, pgLeader, http net.Listener } // kafkaTLS and pgLeader may be nil
+	tls            struct{ kafka, pg, http *certs.Files }                     // nil without TLS
+	certificates   []certificate
+	recovered      chan struct{} // closed when sessions and appends are admitted
+	ready          chan struct{} // see Ready
+	failed         chan error    // receives the fatal errors of the stores
+	closers        []func() error
 
 	sessions *identity.Sessions
 	provider *identity.Provider
@@ -172,7 +174,7 @@ func newNode(c Config, l *slog.Logger, dir *datadir.Dir) *Node {
 		recovered:  make(chan struct{}),
 		ready:      make(chan struct{}),
 		failed:     make(chan error, 8),
-		auditQueue: make(chan access.Event, maxPendingAudits),
+		auditQueue: make(chan pendingAudit, maxPendingAudits),
 		metrics:    newMetrics(),
 		started:    time.Now(),
 	}

@@ -71,27 +71,8 @@ const clockStep = int64(time.Second / time.Microsecond)
 // may bring more announcements.
 func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Snapshot, at time.Time,
 	isAwaited func(stream *catalog.Relation, partition int32) bool) (list []Announcement, waits bool) {
-	c, now := newWatermarkTracker(expr.Settings{}), at.UnixMicro()
-	// The reports of each stream are merged into one eventStream. lowest has the least event time that any shard has applied for it.
-	lowest := map[*eventStream]int64{}
-	for _, t := range seen {
-		rel, ok := snap.ByID(t.Stream)
-		if !ok {
-			continue
-		}
-		s := c.addStream(rel, rel.EventTime())
-		if reached, known := lowest[s]; !known || t.Reached < reached {
-			lowest[s] = t.Reached
-		}
-		s.silentTime, s.overall = max(s.silentTime, t.Settled), s.overall.merge(t.Whole)
-		for i, partition := range t.Partitions {
-			if i == len(s.partitions) {
-				s.partitions = append(s.partitions, noProgress)
-			}
-			s.partitions[i] = s.partitions[i].merge(partition)
-		}
-		s.recent = []timeProgress{s.overall}
-	}
+	c, lowest := mergeReports(seen, snap)
+	now := at.UnixMicro()
 	for _, s := range c.streams {
 		for index := range int32(s.relation.Partitions) {
 			if isAwaited(s.relation, index) {
@@ -111,6 +92,55 @@ func Announce(view delta.RelationID, seen []version.EventTime, snap *catalog.Sna
 		waits = waits || reached < s.overall.newest || s.rules.streamTimeout > 0
 	}
 	return list, waits
+}
+
+// mergeReports returns a tracker with one eventStream for each stream in the reports of all shards. lowest has the least event time that any
+// shard has applied for each.
+func mergeReports(seen []version.EventTime, snap *catalog.Snapshot) (c *watermarkTracker, lowest map[*eventStream]int64) {
+	c, lowest = newWatermarkTracker(expr.Settings{}), map[*eventStream]int64{}
+	for _, t := range seen {
+		rel, ok := snap.ByID(t.Stream)
+		if !ok {
+			continue
+		}
+		s := c.addStream(rel, rel.EventTime())
+		if reached, known := lowest[s]; !known || t.Reached < reached {
+			lowest[s] = t.Reached
+		}
+		s.silentTime, s.overall = max(s.silentTime, t.Settled), s.overall.merge(t.Whole)
+		for i, partition := range t.Partitions {
+			if i == len(s.partitions) {
+				s.partitions = append(s.partitions, noProgress)
+			}
+			s.partitions[i] = s.partitions[i].merge(partition)
+		}
+		s.recent = []timeProgress{s.overall}
+	}
+	return c, lowest
+}
+
+// Hold says that the watermark of a stream stands at an event time, although the stream has newer events.
+type Hold struct {
+	Stream  delta.RelationID
+	Reached int64
+	version.Warning
+}
+
+// FindHolds returns what keeps the watermarks of a sharded view back at the log's time now, by the reports of all shards. earlier is the
+// previous result for the view. A hold that has lasted since then keeps its alarm.
+func FindHolds(seen []version.EventTime, snap *catalog.Snapshot, at time.Time, earlier []Hold) (holds []Hold) {
+	c, lowest := mergeReports(seen, snap)
+	now := at.UnixMicro()
+	for _, s := range c.streams {
+		s.reached, s.lateness.since = max(lowest[s], s.reachedAt(now)), now
+		for _, w := range s.warnOfHold(now) {
+			if i := slices.IndexFunc(earlier, func(h Hold) bool { return h.Stream == s.id && h.Reached == s.reached }); i >= 0 {
+				w.Alarm = earlier[i].Alarm
+			}
+			holds = append(holds, Hold{s.id, s.reached, w})
+		}
+	}
+	return holds
 }
 
 // markActive marks a partition, and so the stream, as active at the log's time now, which restarts their idle timeouts.

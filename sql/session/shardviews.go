@@ -13,6 +13,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/dist"
+	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/version"
 )
@@ -70,6 +71,11 @@ func (e *environment) addShardStatus(snap *catalog.Snapshot, list []version.Stat
 			if rel == v.Relation { // The total of all shards includes this node's own faults.
 				v.Faults = 0
 			}
+			if v.Relation.Final {
+				for _, h := range ivm.FindHolds(all.Times, snap, time.Now(), nil) {
+					v.Lateness = append(slices.Clip(v.Lateness), h.Warning)
+				}
+			}
 			late += all.Late
 			v.Lag = max(v.Lag, all.Lag)
 			v.Faults, v.Late = v.Faults+all.Faults, late
@@ -121,8 +127,8 @@ func (s *Session) awaitStages(ctx context.Context, defined []*catalog.Record, at
 
 // awaitExchanged waits until the stored rows of the given relations reflect all input that this node knows of. The wait is needed only in a
 // sharded cluster, where a view that merges the shards' partial results receives them through a later commit.
-func (s *Session) awaitExchanged(ctx context.Context, relations ...*catalog.Relation) error {
-	o := &s.db.o
+func (d *Database) awaitExchanged(ctx context.Context, relations ...*catalog.Relation) error {
+	o := &d.o
 	// A frozen log, as on a restored shard, never gets that commit.
 	if o.Frozen || o.Catalog.Current().ExchangedSources(relations...) == nil {
 		return nil

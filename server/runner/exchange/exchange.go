@@ -59,6 +59,8 @@ type Options struct {
 	// Exempt returns the slow views that the nodes need not compute at each shared cut, which is a Position at which all nodes otherwise
 	// compute their views. Run lists them in each cut that it appends (tick.Orders.Exempt).
 	Exempt func() []delta.RelationID
+	// Holds gets the findings about watermarks.
+	Holds *Holds
 	// Failed is called after each round with its error, or with nil if it succeeded.
 	Failed func(error)
 }
@@ -96,6 +98,7 @@ func Run(ctx context.Context, o Options) error {
 	e := &exchange{Options: o, copiedAt: map[delta.RelationID]log.Position{}, refused: map[int64]refusal{}}
 	e.awaited.offsets = map[log.Partition]int64{}
 	defer e.releasePendingSurveys()
+	defer o.Holds.clear()
 	var snap *catalog.Snapshot
 	needed := false // needed says that some view in snap needs the shards' partial results or watermarks.
 	for ctx.Err() == nil {

@@ -150,6 +150,7 @@ func (e *exchange) findAnnouncements(s *survey, ready []group) (all []ivm.Announ
 		if status := s.status[id]; status.Trouble.Stopped == "" {
 			list, waits := ivm.Announce(id, status.Times, s.Version.Catalog, s.Version.Time, s.awaited.has)
 			all = append(all, list...)
+			e.Holds.note(s.Version, id, status.Times)
 			e.waitsForTime = e.waitsForTime || waits
 		}
 	}

@@ -3,6 +3,7 @@ package shards_test
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"strings"
 	"testing"
@@ -44,7 +45,7 @@ func TestSecondStage(t *testing.T) {
 	}{{"small results go back to the shards", smallResults}, {"records stay where producers put them", placements}, {"merged views are ordinary", ordinaryViews},
 		{"another key", anotherKey}, {"one state of a view", oneState}, {"one watermark", oneWatermark}, {"rows of any shard expire", expiryInShards},
 		{"append-only views are published and expire", viewsExpire}, {"the order of a filter", orderOfFilters}, {"kept rows", keptRowsStayInTheirShards},
-		{"large groups", largeGroups}, {"warnings", viewWarnings},
+		{"large groups", largeGroups}, {"a silent partition", silentPartition}, {"warnings", viewWarnings},
 		{"whole rows", wholeRows}, {"a row moves to another shard", movingRows}, {"status without a shard", statusWithoutAShard}} {
 		t.Run(test.name, func(t *testing.T) { test.run(t, w) })
 	}
@@ -189,6 +190,20 @@ func oneWatermark(t *testing.T, w *twins) {
 	w.same(t, "SELECT name, late_rows FROM miracledb_views WHERE late_rows > 0 ORDER BY 1")
 	nodetest.Refused(t, w.conn, `CREATE TABLE copied (LIKE readings) WITH (append_only, event_time = 'at', watermark = '1 second');
 		CREATE PUBLICATION copying FOR TABLE readings WITH (topic = 'copied')`, "0A000")
+}
+
+func silentPartition(t *testing.T, w *twins) {
+	nodetest.Exec(t, w.conn, "CREATE TABLE halves (at timestamptz) WITH (append_only, partitions = 2, shard_key = '_partition', event_time = 'at', watermark = '1 second')",
+		"CREATE MATERIALIZED VIEW held"+final+"SELECT window_start, count(*) FROM tumble(halves, at, '1 minute') GROUP BY 1",
+		"CREATE MATERIALIZED VIEW halves_total AS SELECT count(*) AS n FROM halves")
+	k := w.Kafka.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for i, want := range []string{"partition 1", "partition 0", ""} {
+		fixture.Send(t, k, &kgo.Record{Topic: "halves", Partition: int32(i % 2), Value: fmt.Appendf(nil, `{"at": "2026-01-01T10:%d0:00Z"}`, min(i, 1))})
+		snapshot := fixture.SubscribeEvents(t, w.Writer(t).HTTP, "snapshot=true&query="+url.QueryEscape("SELECT sum(n)::int AS n FROM halves_total"))
+		fixture.WantFirstRow(t, snapshot, fmt.Sprintf(`{"n":%d}`, i+1))
+		nodetest.Eventually(t, w.conn, "SELECT substring(watermark_warning FROM 'partition .') FROM miracledb_views WHERE name = 'held'", want)
+	}
+	nodetest.Exec(t, w.conn, "DROP TABLE halves CASCADE")
 }
 
 func expiryInShards(t *testing.T, w *twins) {
