@@ -18,12 +18,13 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file finds out whether a table or stream had only been added to when a role got its privileges. Its topic then has nothing that the role could
-// not select, and the grant opens it.
+// This file finds out whether a table or stream had only been added to, by records that are all in its rows, when a role got its
+// privileges. Its topic then has nothing that the role could not select, and the grant opens it.
 
 const (
-	// maxRecordsBeforeGrant bounds the records that are compared, while a consumer's first fetch waits.
-	maxRecordsBeforeGrant = 100_000
+	// maxRecordsBeforeGrant and maxEventsBeforeGrant bound the records of a table and of a stream that are read, while a consumer's first
+	// fetch waits. The keys of a table are kept in memory meanwhile.
+	maxRecordsBeforeGrant, maxEventsBeforeGrant = 100_000, 1_000_000
 	// lostRowsWithin bounds the time for that, in which the schema registry may be asked.
 	lostRowsWithin = 20 * time.Second
 )
@@ -51,6 +52,9 @@ func (d *Database) mayHaveLostRows(rel *catalog.Relation, at log.Position) bool 
 	err := d.checkAllWereRows(ctx, rel, at)
 	if err == nil {
 		err = check(ctx, rel, at)
+	}
+	if err == nil {
+		err = d.checkAllFieldsHaveColumns(ctx, rel, at)
 	}
 	if err == nil || errors.Is(err, errMayHaveLost) {
 		d.lostRows.Store(topicUntil{rel.Topic, at}, err != nil)
@@ -146,10 +150,37 @@ func (d *Database) checkOnlyAdded(ctx context.Context, rel *catalog.Relation, at
 		return err
 	}
 	keys := addedKeys{rel: then, codec: codec, finder: ingest.NewKeyFinder(d.o.Catalog, then, d.o.Codec), seen: map[string]bool{}}
-	topic, _ := d.o.Log.TopicByID(rel.Topic)
-	var count int64
+	err = d.eachRecord(ctx, rel.Topic, at, maxRecordsBeforeGrant, func(r record.Record, p log.Partition, start int64) error {
+		if changesUnseen || start > 0 {
+			return errMayHaveLost
+		}
+		return keys.add(r, log.Effect{Partition: p, Position: at})
+	})
+	return cmp.Or(keys.finder.Err(), err)
+}
+
+// checkAllFieldsHaveColumns fails with errMayHaveLost if a record up to a Position has a field that no row shows.
+func (d *Database) checkAllFieldsHaveColumns(ctx context.Context, rel *catalog.Relation, at log.Position) error {
+	fields, err := ingest.NewFieldChecker(rel, d.o.Codec)
+	if err != nil {
+		return err
+	}
+	return d.eachRecord(ctx, rel.Topic, at, maxEventsBeforeGrant, func(r record.Record, _ log.Partition, _ int64) error {
+		isUnknown, err := fields.HasUnknownField(r)
+		if err == nil && isUnknown {
+			return errMayHaveLost
+		}
+		return err
+	})
+}
+
+// eachRecord visits the records that a topic still has up to a Position, each with its partition and that partition's first offset. It
+// fails with errMayHaveLost if there are more than most.
+func (d *Database) eachRecord(ctx context.Context, id log.TopicID, at log.Position, most int64, visit func(record.Record, log.Partition, int64) error) error {
+	topic, _ := d.o.Log.TopicByID(id)
+	var it record.Iterator
 	for i := range topic.Partitions {
-		partition := log.Partition{Topic: rel.Topic, Index: i}
+		partition := log.Partition{Topic: id, Index: i}
 		end, endErr := d.o.Log.EndAt(partition, at)
 		bounds, err := d.o.Log.Bounds(partition)
 		if err := cmp.Or(endErr, err); err != nil {
@@ -158,14 +189,21 @@ func (d *Database) checkOnlyAdded(ctx context.Context, rel *catalog.Relation, at
 		if end <= bounds.Start {
 			continue
 		}
-		if count += end; changesUnseen || bounds.Start > 0 || count > maxRecordsBeforeGrant {
+		if most -= end - bounds.Start; most < 0 {
 			return errMayHaveLost
 		}
-		reader := record.NewReader(d.o.Log, partition, 0, end)
+		reader := record.NewReader(d.o.Log, partition, bounds.Start, end)
 		for err == nil && reader.Next(ctx) {
-			err = keys.add(reader.Batch(), log.Effect{Partition: partition, Position: at})
+			batch := reader.Batch()
+			if batch.Control() {
+				continue
+			}
+			for err = it.Reset(batch); err == nil && it.Next(); {
+				err = visit(it.Record(), partition, bounds.Start)
+			}
+			err = cmp.Or(err, it.Err())
 		}
-		if err := cmp.Or(reader.Err(), keys.finder.Err(), err); err != nil {
+		if err := cmp.Or(reader.Err(), err); err != nil {
 			return err
 		}
 	}
@@ -214,34 +252,24 @@ type addedKeys struct {
 	seen   map[string]bool
 }
 
-// add notes the keys of a batch. It fails with errMayHaveLost for a deletion, and for a key that is not new or cannot be read.
-func (k *addedKeys) add(b record.Batch, effect log.Effect) error {
-	if b.Control() {
-		return nil
-	}
-	var it record.Iterator
-	if err := it.Reset(b); err != nil {
-		return err
-	}
-	for it.Next() {
-		r := it.Record()
-		key := r.Key // A table without a primary key has its hidden key there.
-		if k.rel.ErasableKey() != nil {
-			if digest := k.finder.Digest(r, effect); digest != (log.KeyDigest{}) {
-				key = digest[:]
-			} else if key != nil {
-				return errMayHaveLost
-			}
-		}
-		if r.Value == nil || key != nil && k.seen[string(key)] {
+// add notes the key of a record. It fails with errMayHaveLost for a deletion, and for a key that is not new or cannot be read.
+func (k *addedKeys) add(r record.Record, effect log.Effect) error {
+	key := r.Key // A table without a primary key has its hidden key there.
+	if k.rel.ErasableKey() != nil {
+		if digest := k.finder.Digest(r, effect); digest != (log.KeyDigest{}) {
+			key = digest[:]
+		} else if key != nil {
 			return errMayHaveLost
 		}
-		if key == nil {
-			if isTruncate, err := k.codec.IsTruncateEvent(r, effect.Partition.Index); isTruncate || err != nil {
-				return cmp.Or(err, errMayHaveLost)
-			}
-		}
-		k.seen[string(key)] = true
 	}
-	return it.Err()
+	if r.Value == nil || key != nil && k.seen[string(key)] {
+		return errMayHaveLost
+	}
+	if key == nil {
+		if isTruncate, err := k.codec.IsTruncateEvent(r, effect.Partition.Index); isTruncate || err != nil {
+			return cmp.Or(err, errMayHaveLost)
+		}
+	}
+	k.seen[string(key)] = true
+	return nil
 }

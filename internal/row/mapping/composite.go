@@ -22,6 +22,9 @@ func (m *Mapper) composite(c *column, record datum) (row.Value, error) {
 			i = slices.IndexFunc(fields, func(f row.Field) bool {
 				return f.Name == unicode15.Lower(name) || written != nil && slices.Contains(written.aliases, f.Name)
 			})
+			if i < 0 && m.Strict && !d.isNull() {
+				return ErrUnknownField
+			}
 			if i < 0 || !values[i].IsNull() {
 				return nil
 			}

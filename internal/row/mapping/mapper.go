@@ -2,6 +2,7 @@ package mapping
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -28,6 +29,8 @@ type Record struct {
 type Mapper struct {
 	// Lenient reads a field that does not fit its column as NULL.
 	Lenient bool
+	// Strict fails with ErrUnknownField for a field, of the row or of a composite value, that has a value and no column.
+	Strict bool
 	// Unwanted, unless it is nil, says for each column that its value does not matter, so that no field fails to fit it.
 	Unwanted []bool
 
@@ -60,6 +63,9 @@ type Mapper struct {
 	arena        []byte
 	occurrences  []occurrence
 }
+
+// ErrUnknownField is the error of Mapper.Strict.
+var ErrUnknownField = errors.New("a field of the record has no column")
 
 // New returns a mapper for rows of s.
 func New(s *row.Schema, o Options) *Mapper {
@@ -124,7 +130,7 @@ var byteOrderMark = []byte("\xef\xbb\xbf")
 
 // JSON reads a value that is a JSON object.
 func (m *Mapper) JSON(value []byte) (Record, error) {
-	if m.flat != nil {
+	if m.flat != nil && !m.Strict {
 		m.wrapper, m.growth = false, row.RecordGrowth(len(value))
 		r, err := m.flat.Decode(value)
 		if given := m.flat.Given(); err == nil && given > 0 && (!m.wrapper || given >= m.visible) {
@@ -231,6 +237,9 @@ func (m *Mapper) plain(s *matched) (Record, error) {
 	isAllKey := !m.rowID && m.visible <= len(m.schema.Key)
 	if s.fields > 0 && s.filled == 0 && !isAllKey {
 		return Record{}, errs.SQL(codes.UndefinedColumn, "none of the record's fields has a column")
+	}
+	if m.Strict && s.hasUnknown {
+		return Record{}, ErrUnknownField
 	}
 	for i := range m.columns {
 		if s.ranks[i] == rankNone {

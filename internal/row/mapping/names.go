@@ -113,6 +113,8 @@ type matched struct {
 	// fields counts the record's fields, and filled the columns that have one. own counts the fields that fill a column and are no part of
 	// Debezium's change event.
 	fields, filled, own int
+	// hasUnknown is set if a field that is not null has no column.
+	hasUnknown bool
 }
 
 // get returns the field with a mark; kindAbsent when there is none.
@@ -130,7 +132,7 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		s.columns, s.ranks = make([]datum, len(m.columns)), make([]rank, len(m.columns))
 	}
 	clear(s.ranks)
-	s.has, s.fields, s.filled, s.own = 0, 0, 0, 0
+	s.has, s.fields, s.filled, s.own, s.hasUnknown = 0, 0, 0, 0, false
 	return m.members(d, func(f *field, name string, v datum) error {
 		b := m.bind(f, name)
 		s.fields++
@@ -140,6 +142,7 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		}
 		if b.rank == rankNone {
 			m.unmatched = m.unmatched || f != nil
+			s.hasUnknown = s.hasUnknown || !v.isNull() && b.mark != markDeleted
 			return nil
 		}
 		if !b.mark.isOfChangeEvent() {

@@ -116,3 +116,40 @@ func TestAGrantOpensNoRejectedOrAbortedRecord(t *testing.T) {
 		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), "TABLE rejected"+kind+"__rejected", "42501", "SELECT count(*) FROM later"+kind+"__rejected", "1")
 	}
 }
+
+func TestAGrantOpensNoEarlierFieldWithoutAColumn(t *testing.T) {
+	s := nodetest.Start(t)
+	admin := s.Connect(t)
+	nodetest.Exec(t, admin, "CREATE USER early; CREATE USER late; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO early", "CREATE TYPE place AS (city text)")
+	const columns = "id int, name text, home place, twice int GENERATED ALWAYS AS (2 * id) STORED"
+	kinds := map[string]string{
+		"table":   "(" + columns + ", PRIMARY KEY (id))",
+		"keyless": "(" + columns + ")",
+		"stream":  "(" + columns + ") WITH (append_only)",
+		"keyed":   "(" + columns + ") WITH (append_only, key = 'id')",
+	}
+	records := map[string]struct {
+		value  string
+		isOpen bool
+	}{
+		"whole":     {`{"id": 2, "Name": "Ann", "home": {"city": "Oslo"}, "password": null}`, true},
+		"enveloped": {`{"op": "c", "before": null, "after": {"id": 2, "name": "Ann"}, "source": {"db": "shop"}}`, true},
+		"wider":     {`{"id": 2, "name": "Ann", "password": "classified"}`, false},
+		"nested":    {`{"id": 2, "home": {"city": "Oslo", "street": "classified"}}`, false},
+		"inner":     {`{"op": "c", "after": {"id": 2, "password": "classified"}}`, false},
+	}
+	for kind, definition := range kinds {
+		for name, r := range records {
+			nodetest.Exec(t, admin, "CREATE TABLE "+name+kind+definition, "INSERT INTO "+name+kind+" VALUES (1, 'Bob', ROW('Lima'))")
+			fixture.ProduceValues(t, s.Kafka, name+kind, r.value)
+			nodetest.Expect(t, admin, "SELECT count(*) FROM "+name+kind, "2")
+		}
+	}
+	nodetest.Exec(t, admin, "GRANT SELECT ON ALL TABLES IN SCHEMA public TO late", "ALTER USER early PASSWORD 'secret'; ALTER USER late PASSWORD 'secret'")
+	for kind := range kinds {
+		wantTopic(t, s, "early", "wider"+kind, true)
+		for name, r := range records {
+			wantTopic(t, s, "late", name+kind, r.isOpen)
+		}
+	}
+}
