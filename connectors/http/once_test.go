@@ -96,7 +96,9 @@ func TestKeysOfWritesOutlastARestart(t *testing.T) {
 	nodetest.Exec(t, s.Connect(t), "CREATE TABLE t (n int)", "CREATE TABLE e (n int) WITH (append_only)", "CREATE TABLE drawn (n serial)")
 	writes := [][2]string{{"/v1/query", `{"sql": "INSERT INTO t VALUES (1)"}`}, {"/v1/query", `{"sql": "INSERT INTO t VALUES (1); COMMIT; SELECT 1 / 0"}`},
 		{"/v1/query", `{"sql": "CREATE TABLE made (n int)"}`}, {"/v1/append", `{"records": [{"topic": "t", "value": {"n": 1}}]}`},
-		{"/v1/append", `{"records": [{"topic": "e", "value": {"n": 1}}]}`}, {"/v1/append", `{"records": [{"topic": "drawn", "value": {}}]}`}}
+		{"/v1/append", `{"records": [{"topic": "e", "value": {"n": 1}}]}`}, {"/v1/append", `{"records": [{"topic": "drawn", "value": {}}]}`},
+		{"/v1/query", `{"sql": "CREATE ROLE made"}`}, {"/v1/query", `{"sql": "SELECT setval('drawn_n_seq', 7)"}`},
+		{"/v1/query", `{"sql": "DELETE FROM t WHERE n = 2"}`}, {"/v1/query", `{"sql": "DO $$BEGIN DROP TABLE IF EXISTS later; END$$"}`}}
 	for i, w := range writes {
 		fixture.Ask(s.HTTP, "POST", w[0], w[1], "Idempotency-Key", fmt.Sprint(i))
 	}

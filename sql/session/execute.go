@@ -256,6 +256,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	if s.inReadOnly() && !p.plan.ReadOnly() {
 		return nil, s.refuseWrite(plan.WriteName(p.plan))
 	}
+	s.mayHaveWritten = s.mayHaveWritten || !p.plan.ReadOnly()
 	if m, ok := p.plan.(plan.Modification); ok && m.Target().Kind == catalog.View {
 		// A write whose target is still a view after planning goes to the view's INSTEAD OF triggers.
 		return s.writeView(ctx, p, m, args)

@@ -100,6 +100,9 @@ func (s *Session) callCounter(ctx context.Context, function string, rel *catalog
 		if info := rel.Sequence; n < info.Min || n > info.Max {
 			return row.Null, errs.SQL(codes.NumericValueOutOfRange, "setval: value %d is out of bounds for sequence %q (%d..%d)", n, rel.Name, info.Min, info.Max)
 		}
+		if err := s.storeMark(ctx); err != nil {
+			return row.Null, err
+		}
 		if err := c.set(ctx, s.db, rel, n, called); err != nil {
 			return row.Null, err
 		}

@@ -53,8 +53,9 @@ type Session struct {
 	closeConnection func(error)  // closes the client's connection; nil if there is none
 	onWait          func() error // onWait is called when a statement waits for further rows of changes(), or for a view. It may be nil.
 	// mark is sql.Options.Mark. appended has the rows of the running INSERT, if it writes the records of an Append.
-	mark     func() (log.PartitionBatch, error)
-	appended *appendedRun
+	mark         func() (log.PartitionBatch, error)
+	isMarkStored bool
+	appended     *appendedRun
 	// fetching is set while a FETCH reads a cursor over changes().
 	fetching bool
 
@@ -299,6 +300,12 @@ func (s *Session) commit(ctx context.Context) error {
 		var done func()
 		watched, done = s.beginActivityWithTimeout(ctx, s.activity().Query, s.parsedSettings().statementTimeout)
 		defer done()
+	}
+	if s.mayHaveWritten && (!tx.Dirty() || s.changer.Roles() != nil) && !s.db.o.Standby {
+		if err := s.storeMark(watched); err != nil {
+			s.endTx(false)
+			return s.clientError(watched, err)
+		}
 	}
 	roles, err := s.commitRoles(watched)
 	if err != nil {

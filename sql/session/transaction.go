@@ -42,6 +42,7 @@ type transaction struct {
 	// session's later reads of materialized views must include those rows, so endTx advances the read position to the end of the log. A commit
 	// that appends to the log advances that position itself, and clears the flag.
 	hasTriedWrites bool
+	mayHaveWritten bool // set once a statement has begun that a read-only transaction would refuse
 	// refreshed are the materialized views that the transaction has refreshed after changing their inputs. Its queries run the definitions of
 	// these views instead of reading their stored rows. notifiedOfStaleViews is set once the client has been told that a view lacks the
 	// transaction's changes.
