@@ -48,6 +48,8 @@ type Session interface {
 	Commit(ctx context.Context) error
 	// EventCondition checks a condition over the events of a stream, and returns its stored text.
 	EventCondition(stream *catalog.Relation, text string) (string, error)
+	// SubscriptionOf returns the name of the subscription that replicates a table, or "".
+	SubscriptionOf(*catalog.Relation) string
 	// EachOf runs a query.
 	EachOf(ctx context.Context, query string, fn func(row.Row) error) error
 

@@ -212,6 +212,9 @@ func (p *Procedures) findCopies(ctx context.Context, w *write.Table, erasures []
 // record adds erasures to the transaction and to the audit log.
 func (p *Procedures) record(ctx context.Context, rel *catalog.Relation, erasures []*catalog.Erasure, atStart bool) error {
 	for _, e := range erasures {
+		if e.Rows > 0 { // A row that the source has deleted is gone here too.
+			e.NoteUnreached("source of a subscription", p.s.SubscriptionOf(rel))
+		}
 		if err := p.changer.RecordErasure(ctx, rel, e, atStart, p.s.AcceptsPartialErasure()); err != nil {
 			return err
 		}

@@ -110,12 +110,20 @@ func (s *Session) resyncTable(id delta.RelationID, copies bool) error {
 	if err != nil {
 		return err
 	}
-	for _, sub := range s.snapshot().Subscriptions() {
-		if slices.ContainsFunc(s.db.subscriber.Status(sub.ID).Tables, func(t pgcatalog.SubscribedTable) bool { return t.Topic == rel.Topic }) {
-			return s.executeSubscription(s.statementContext(), &plan.Subscription{What: plan.ResyncTable, Name: sub.Name, Table: rel, Flags: map[string]bool{"copy_data": copies}})
-		}
+	if name := s.SubscriptionOf(rel); name != "" {
+		return s.executeSubscription(s.statementContext(), &plan.Subscription{What: plan.ResyncTable, Name: name, Table: rel, Flags: map[string]bool{"copy_data": copies}})
 	}
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "no subscription replicates %q", rel.Name).WithHint("ALTER SUBSCRIPTION ... REFRESH PUBLICATION adds tables.")
+}
+
+// SubscriptionOf returns the name of the subscription that replicates a table, or "".
+func (s *Session) SubscriptionOf(rel *catalog.Relation) string {
+	for _, sub := range s.snapshot().Subscriptions() {
+		if s.db.subscriber != nil && slices.ContainsFunc(s.db.subscriber.Status(sub.ID).Tables, func(t pgcatalog.SubscribedTable) bool { return t.Topic == rel.Topic }) {
+			return sub.Name
+		}
+	}
+	return ""
 }
 
 // PutSubscription creates or replaces the definition of a subscription. A new subscription is assigned an id and a database, and gets a table
