@@ -201,7 +201,7 @@ func (s *Subscription) resumable(ctx context.Context) error {
 	if mark != own && !oldest.IsZero() && !fromPosition {
 		return errs.New(errs.NotFound, "the token is of another role, query or number of shards")
 	}
-	sameEvents := namesSource && r.rel.Events != nil // whichever names the stream has had
+	sameEvents := namesSource && r.namesEvents // whichever names the stream has had
 	misnamed := s.at.naming != byCount && !r.namesEvents || s.at.naming == byDigest && r.rel.Events == nil
 	since := r.readableSince()
 	if !s.request.Follow && !s.isReopened { // A token without a mark may be of the rows that a plain view had from another relation.
