@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // migrationRefusals are the SQLSTATEs, or their classes, with which a statement of the grammar may be refused. The templates have present
@@ -39,6 +41,7 @@ type migration struct {
 	savepoints []progress
 	// sending is a batch that a producer has sent meanwhile, and that has no answer yet.
 	sending *definition
+	sentTo  string // the role of that batch's stream
 }
 
 // progress is what a migration has done. A rollback to a savepoint takes it back.
@@ -318,7 +321,12 @@ func (m *migration) finishSending() error {
 	}
 	m.sending = nil
 	<-batch.done
-	return m.finishWrite(change{sql: batch.sql, effect: batch.effect}, outcomeOfKafka(batch.err), batch.err)
+	failure := batch.err
+	if now := m.inventory.objects[m.sentTo]; errors.Is(failure, kerr.UnknownTopicOrPartition) &&
+		(now == nil || now.row["oid"] != m.began.objects[m.sentTo].row["oid"]) { // The commit has dropped the stream.
+		failure = nil
+	}
+	return m.finishWrite(change{sql: batch.sql, effect: batch.effect}, outcomeOfKafka(batch.err), failure)
 }
 
 // newRows returns some rows for a stored relation, by the roles of their columns, and the effect of writing them. Their ids have the given sign.
@@ -414,7 +422,7 @@ func (m *migration) send(subject string, form int) error {
 		records = append(records, record)
 	}
 	batch := &definition{sql: fmt.Sprint("a batch for ", subject, rows), effect: effect, done: make(chan struct{})}
-	m.sending = batch
+	m.sending, m.sentTo = batch, subject
 	go func() {
 		defer close(batch.done)
 		batch.err = m.client.produce(m.at, records)
