@@ -1,6 +1,13 @@
 package log
 
-import "context"
+import (
+	"context"
+	"time"
+
+	"github.com/jeroenrinzema/psql-wire/codes"
+
+	"github.com/miracledb/miracledb/internal/errs"
+)
 
 // RejectedHeader marks a record that no relation may take. The header's value is the reason.
 const RejectedHeader = "miracledb.rejected"
@@ -83,3 +90,26 @@ func (m Marks) Set(name string) { m.Add(name, SetMark) }
 
 // Has reports whether a mark has any value.
 func (m Marks) Has(name string) bool { return m[name] != "" }
+
+// producedWithin is how long a read waits for a Kafka cluster that does not answer.
+const producedWithin = 10 * time.Second
+
+// AwaitProduced is SharedLog.CatchUp for a read of any log. It passes over a topic that cannot be read, such as a deleted one, whose relation
+// keeps the rows that it has. Errors: 57P03.
+func AwaitProduced(ctx context.Context, l Log, topics ...TopicID) error {
+	shared := l.Shared()
+	if shared == nil {
+		return nil
+	}
+	asking, cancel := context.WithTimeout(ctx, producedWithin)
+	defer cancel()
+	err := shared.CatchUp(asking, topics...)
+	if err != nil && asking.Err() == nil {
+		err = shared.CatchUp(asking)
+	}
+	if err != nil && ctx.Err() == nil {
+		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest records: the Kafka cluster does not answer, or is far ahead").
+			WithDetail("%v", err).WithHint("Check /v1/health, or accept older data with SET miracledb.read = session.")
+	}
+	return err
+}

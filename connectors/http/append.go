@@ -352,7 +352,7 @@ func (o *Options) topic(ctx context.Context, name string, op access.Operation) (
 	if !ok {
 		return t, errs.New(errs.NotFound, "there is no topic %q", name)
 	}
-	return t, nil
+	return t, log.AwaitProduced(ctx, o.Log, t.ID)
 }
 
 // failure is failure with the conditions that did not hold.

@@ -34,6 +34,8 @@ type definer struct {
 	replaced delta.RelationID
 	// discardsExpired says that this view may lose what expired rows have contributed to it.
 	discardsExpired bool
+	// gaining is that view if the commit will check that it keeps its published events: see deferSentEvents.
+	gaining delta.RelationID
 	// before is the catalog under which that view has run, if the statement has changed what its text means. Otherwise it is nil.
 	before *catalog.Snapshot
 	// untried is set if the query of that view cannot run before the commit.
@@ -135,6 +137,9 @@ func (d *definer) add(rs ...*catalog.Record) error {
 			return err
 		}
 		if err := d.keepsTriggers(r); err != nil {
+			return err
+		}
+		if err := d.mayDeleteTopic(r.Relation); err != nil {
 			return err
 		}
 		if err := d.comparesNoEncrypted(r); err != nil {

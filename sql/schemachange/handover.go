@@ -1,7 +1,9 @@
 package schemachange
 
 import (
+	"context"
 	"slices"
+	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -51,7 +53,7 @@ func (d *definer) dropMembers(due debt, members ...*catalog.Member) error {
 
 // drain waits until a member has sent all that is committed, and fails with 55000 if it cannot.
 func (d *definer) drain(m *catalog.Member) error {
-	if !isSending(m) || d.s.db.o.Publisher.Drain(d.ctx, m) {
+	if !isSending(m) || d.readsSources(m) && d.s.db.o.Publisher.Drain(d.ctx, m) {
 		return nil
 	}
 	if err := d.ctx.Err(); err != nil {
@@ -74,6 +76,23 @@ func (d *definer) drain(m *catalog.Member) error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q has yet to send changes of %q", p.Name, rel.Name).
 		WithDetail("It is disabled, failing or far behind: see miracledb_publications.").
 		WithHint("Let it catch up first. To discard those changes, %s.", discard)
+}
+
+// sourcesWithin is how long drain waits for the records that an external Kafka cluster has acknowledged.
+const sourcesWithin = 30 * time.Second
+
+// readsSources reports whether the log has got all acknowledged records of a committed member's sources.
+func (d *definer) readsSources(m *catalog.Member) bool {
+	committed := d.s.db.o.Catalog.Current()
+	var sources []delta.RelationID
+	if rel, ok := committed.ByID(m.Relation); ok {
+		for _, source := range committed.WithSources(rel) {
+			sources = append(sources, source.ID)
+		}
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, sourcesWithin)
+	defer cancel()
+	return d.s.session.CatchUp(ctx, sources...) == nil
 }
 
 // freezeSources keeps the relation of a committed member from changing until the commit.

@@ -28,6 +28,19 @@ func (d *definer) keepsTopic(ctx context.Context, rel *catalog.Relation) (bool, 
 	return !created, err
 }
 
+// mayDeleteTopic refuses a new keep_topic = false for another program's topic in a Kafka cluster, which no DROP deletes. rel may be nil.
+func (d *definer) mayDeleteTopic(rel *catalog.Relation) error {
+	asksForIt := func(r *catalog.Relation) bool { return r != nil && r.Options[catalog.KeepTopic] == "false" }
+	if !asksForIt(rel) || !d.s.db.shared() || !rel.OverExternalTopic || slices.Contains(d.vacant, rel.TopicName) {
+		return nil
+	}
+	if committed, _ := d.s.db.o.Catalog.Current().ByTopic(rel.Topic); asksForIt(committed) {
+		return nil
+	}
+	return errs.SQL(codes.FeatureNotSupported, "keep_topic = false is not supported for a topic that the Kafka cluster had already").
+		WithHint("Delete the topic in the cluster, after DROP TABLE.")
+}
+
 // createdTopic reports whether a relation is known to have created its topic. For a definition of an earlier release, the catalog's topic
 // has the answer.
 func (s *Changer) createdTopic(ctx context.Context, rel *catalog.Relation) (bool, error) {

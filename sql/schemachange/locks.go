@@ -134,6 +134,9 @@ func (d *definer) holdWriters(rel delta.RelationID) error {
 			return err
 		}
 	}
+	if err := d.s.session.CatchUp(d.ctx, rel); err != nil {
+		return err
+	}
 	return tx.HoldProducers(d.ctx, rel)
 }
 

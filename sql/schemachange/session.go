@@ -41,6 +41,8 @@ type Transaction interface {
 	// Lock takes the lock that a statement needs on a relation.
 	Lock(ctx context.Context, rel *catalog.Relation, mode txn.Mode) error
 	LockTimeout() time.Duration
+	// CatchUp waits for the records of committed relations that an external Kafka cluster has acknowledged.
+	CatchUp(ctx context.Context, relations ...delta.RelationID) error
 	// Writes starts a statement that reads and changes rows.
 	Writes() *write.Statement
 }

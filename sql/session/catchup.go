@@ -3,18 +3,13 @@ package session
 import (
 	"context"
 	"slices"
-	"time"
+	"strings"
 
-	"github.com/jeroenrinzema/psql-wire/codes"
-
-	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/views/catalog"
 )
-
-// catchUpWithin is how long a read waits for a Kafka cluster that does not answer.
-const catchUpWithin = 10 * time.Second
 
 // catchUp makes a statement wait for records that an external Kafka cluster has acknowledged, but that this node has not read yet. It does
 // nothing if the node has its own log.
@@ -28,7 +23,7 @@ func (s *Session) catchUp(ctx context.Context, p *prepared) error {
 		if s.fixesSnapshot(p) {
 			reads = &footprint{isOpen: true}
 		}
-		if err := s.catchUpWithInputs(ctx, reads); err != nil {
+		if err := s.db.catchUpWithInputs(ctx, s.snapshot(), reads); err != nil {
 			return err
 		}
 	}
@@ -36,25 +31,70 @@ func (s *Session) catchUp(ctx context.Context, p *prepared) error {
 }
 
 // catchUpWithInputs waits for the topics from which the relations that a statement reads are computed.
-func (s *Session) catchUpWithInputs(ctx context.Context, f *footprint) error {
+func (d *Database) catchUpWithInputs(ctx context.Context, snap *catalog.Snapshot, f *footprint) error {
 	var topics []log.TopicID
 	if !f.isOpen {
-		if topics = topicsUnder(s.snapshot(), f.relations); len(topics) == 0 {
+		if topics = topicsUnder(snap, f.relations); len(topics) == 0 {
 			return nil
 		}
 	}
-	asking, cancel := context.WithTimeout(ctx, catchUpWithin)
-	defer cancel()
-	shared := s.db.o.Log.Shared()
-	err := shared.CatchUp(asking, topics...)
-	if err != nil && asking.Err() == nil {
-		err = shared.CatchUp(asking) // This skips a topic that cannot be read, such as a deleted one, whose relation keeps the rows that it has.
+	return log.AwaitProduced(ctx, d.o.Log, topics...)
+}
+
+// CatchUp implements schemachange.Transaction.
+func (s ddlAdapter) CatchUp(ctx context.Context, relations ...delta.RelationID) error {
+	var topics []log.TopicID
+	for _, id := range relations {
+		if rel, ok := s.db.o.Catalog.Current().ByID(id); ok && !rel.Topic.IsZero() {
+			topics = append(topics, rel.Topic)
+		}
 	}
-	if err != nil && ctx.Err() == nil {
-		return errs.SQL(codes.CannotConnectNow, "cannot confirm that this node has the latest records: the Kafka cluster does not answer, or is far ahead").
-			WithDetail("%v", err).WithHint("Check /v1/health, or accept older data with SET miracledb.read = session.")
+	if len(topics) > 0 && !s.starting {
+		_ = s.db.o.Sequencer.CatchUp(ctx, topics...) // DDL must also work on a relation whose topic cannot be read.
 	}
-	return err
+	return ctx.Err()
+}
+
+// followAcknowledged makes a statement's definitions follow, in the log, the records that were acknowledged before it. So those are read by
+// the earlier definitions, and lie before a grant. A privilege on more than a relation concerns every topic.
+func (s *Session) followAcknowledged(ctx context.Context, p plan.Statement, defined []*catalog.Record) error {
+	if s.db.o.Log.Shared() == nil || s.starting {
+		return nil
+	}
+	var changed []delta.RelationID
+	mayGrantAll := s.changer.Roles() != nil && strings.HasPrefix(p.Tag(), "GRANT")
+	for _, r := range defined {
+		mayGrantAll = mayGrantAll || r.Version > 1 && !r.Dropped && (r.Namespace != nil || r.Database != nil)
+		if r.Relation != nil && !r.Dropped {
+			changed = append(changed, r.ID)
+		}
+	}
+	if mayGrantAll {
+		return log.AwaitProduced(ctx, s.db.o.Log)
+	}
+	return ddlAdapter{routeAdapter{s}}.CatchUp(ctx, changed...)
+}
+
+// awaitInputs makes a subscription that begins afterwards see every write that was acknowledged before the call. f is nil if its role has
+// not asked for that.
+func (d *Database) awaitInputs(ctx context.Context, f *footprint) error {
+	if f == nil {
+		return nil
+	}
+	if d.o.Log.Shared() != nil && !d.o.Standby {
+		if err := d.catchUpWithInputs(ctx, d.o.Catalog.Current(), f); err != nil {
+			return err
+		}
+	}
+	return d.awaitExchanged(ctx, f.relations...)
+}
+
+// latestInputs returns the argument of awaitInputs for a query.
+func (s *Session) latestInputs(p *prepared) *footprint {
+	if !s.readsLatest(p) {
+		return nil
+	}
+	return p.footprint()
 }
 
 // topicsUnder returns the topics whose records can change the rows of some relations.

@@ -77,7 +77,7 @@ func (s routeAdapter) Changes(ctx context.Context, args row.Row, columns []row.T
 	follow := args[plan.ChangesFollow].Bool()
 	if !follow {
 		// The feed ends at the present, so a view in a sharded cluster must first have received the partial results of all shards.
-		if err := s.awaitExchanged(ctx, rel); err != nil {
+		if err := s.db.awaitExchanged(ctx, rel); err != nil {
 			return nil, err
 		}
 	}

@@ -47,7 +47,7 @@ func (p *prepared) footprint() *footprint {
 }
 
 func footprintOf(st plan.Statement, callsRoutines, expandsView bool) footprint {
-	f, readsDatabase := footprint{isOpen: callsRoutines}, callsRoutines
+	f, readsDatabase, setsRole := footprint{isOpen: callsRoutines}, callsRoutines, false
 	if in := st.Input(); in != nil {
 		plan.EachNode(in, func(n plan.Node) {
 			if scan, ok := n.(*plan.Scan); ok && !describesNode(scan.Relation) {
@@ -55,6 +55,7 @@ func footprintOf(st plan.Statement, callsRoutines, expandsView bool) footprint {
 			}
 		})
 		plan.WalkAll(in, func(e expr.Expr, _ int) {
+			setsRole = setsRole || maySetRole(e)
 			if call, ok := e.(*expr.Call); ok && call.Func.Volat != expr.Immutable && !slices.Contains(nodeFunctions, call.Func.Name) {
 				readsDatabase = true
 				f.isOpen = f.isOpen || call.Func.Queries || call.Func.Set != nil || call.Func.Series != nil
@@ -67,12 +68,24 @@ func footprintOf(st plan.Statement, callsRoutines, expandsView bool) footprint {
 		f.isOpen = f.isOpen || len(f.relations) == 0 && readsDatabase // The query exists for its function, which may read the log.
 	case *plan.Insert:
 		f.isLocal = len(f.relations) == 0 && !f.isOpen && st.Conflict == nil
+	case *plan.Set:
+		f.isLocal, setsRole = true, namesRole(st.Name) && !st.Default && st.Value != "none"
 	default:
 		f.isLocal = !st.TakesSnapshot()
 		f.isOpen = f.isOpen || st.Input() == nil && len(plan.Targets(st)) == 0
 	}
-	f.isLocal = f.isLocal && !expandsView // The view may have been replaced.
+	f.isLocal = f.isLocal && !expandsView && !setsRole // The view may have been replaced, and the role revoked.
 	return f
+}
+
+// maySetRole reports whether an expression is a call of set_config that may change the session's role.
+func maySetRole(e expr.Expr) bool {
+	call, ok := e.(*expr.Call)
+	if !ok || call.Func.Name != "set_config" {
+		return false
+	}
+	name, isConstant := call.Args[0].(*expr.Const)
+	return !isConstant || !name.Value.IsNull() && namesRole(name.Value.Str())
 }
 
 // readsLatest reports whether a statement must see the writes that others have had acknowledged since the session's last statement.

@@ -36,6 +36,7 @@ type Live struct {
 	relation *catalog.Relation
 	columns  []sql.Column
 	ctx      *expr.Ctx
+	inputs   *footprint // see awaitInputs
 	steps    []liveStep // applied in order to a row of the relation
 	// eventQuery is set instead of steps if the row executor must run the query for each new event of a stream (livefollower.go). If the query
 	// names a materialized view over that stream, the view's own query is run for each event too. computedView is that view, or nil.
@@ -142,11 +143,15 @@ func (d *Database) Live(ctx context.Context, user, text string) (*Live, error) {
 // parameters is accepted only over the events of a keyed stream, whose subscribers must be able to begin at any position. Any other query with
 // parameters gets ErrNeedsState, because one circuit that its subscribers share is cheaper.
 func (d *Database) LiveWith(ctx context.Context, r StandingRequest) (*Live, error) {
-	if r.Params != nil {
-		// The session in which this request is planned does not count against the connection limits.
-		return d.live(ctx, r, d.openUnlisted)
+	open := func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) }
+	if r.Params != nil { // The session in which this request is planned does not count against the connection limits.
+		open = d.openUnlisted
 	}
-	return d.live(ctx, r, func(o sql.Options) (sql.Session, error) { return d.Open(ctx, o) })
+	l, err := d.live(ctx, r, open)
+	if err != nil {
+		return nil, err
+	}
+	return l, d.awaitInputs(ctx, l.inputs)
 }
 
 func (d *Database) openUnlisted(o sql.Options) (sql.Session, error) { return d.newUnlistedSession(o) }
@@ -165,7 +170,7 @@ func (d *Database) live(ctx context.Context, r StandingRequest, open func(sql.Op
 	if err != nil {
 		return nil, err
 	}
-	l := &Live{columns: p.columns, ctx: s.expression(nil), grant: liveGrant{db: d, request: r, login: s.identity.login, role: s.who().Role.OID}}
+	l := &Live{columns: p.columns, inputs: s.latestInputs(p), ctx: s.expression(nil), grant: liveGrant{db: d, request: r, login: s.identity.login, role: s.who().Role.OID}}
 	l.grant.mu.roles, l.grant.mu.catalog = roles, snap
 	l.path, l.readsSince = s.identify().path, s.guard().ReadsSince(p.calls.Reads...)
 	l.named = bind.Named(p.statement, bind.Options{Catalog: p.catalog, SearchPath: l.path, As: p.who})

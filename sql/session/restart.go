@@ -155,7 +155,11 @@ func (s *Session) runDefinition(ctx context.Context, p *prepared, args []row.Val
 			return nil, err
 		}
 		s.changer.Planned(current.catalog)
+		earlier := len(tx.Records())
 		r, err := s.runPlan(ctx, current, args)
+		if err == nil && s.tx == tx && outer == nil {
+			err = s.followAcknowledged(ctx, current.plan, tx.Records()[min(earlier, len(tx.Records())):])
+		}
 		redefinedSincePlan := errors.Is(err, route.ErrRedefined) && s.db.o.Catalog.Current().Position() != current.catalog.Position()
 		stale := errors.Is(err, schemachange.ErrStale) || redefinedSincePlan
 		// If s.tx has changed, the statement has ended the transaction itself, and the savepoint no longer exists.

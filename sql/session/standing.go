@@ -74,6 +74,7 @@ type planningInputs struct {
 
 // StandingPlan is a live query's plan with parameters, which all subscribers with the same Standing.Shape share.
 type StandingPlan struct {
+	inputs *footprint // see awaitInputs
 	*parametric.Query
 	Columns   []sql.Column
 	Relations []*catalog.Relation // the relations that the plan scans
@@ -91,9 +92,9 @@ var ErrRedefined = errs.New(errs.NotFound, "the relations, policies or settings 
 // Standing plans a live query that needs state, and checks that the subscriber may run it. It fails as the query would, and with 0A000 if the
 // query's changes cannot be followed.
 func (d *Database) Standing(ctx context.Context, r StandingRequest) (q *Standing, p *StandingPlan, err error) {
-	err = d.planStanding(ctx, r, nil, func(_ context.Context, _ *Session, planned *Standing, shared *StandingPlan) error {
+	err = d.planStanding(ctx, r, nil, func(ctx context.Context, _ *Session, planned *Standing, shared *StandingPlan) error {
 		q, p = planned, shared
-		return nil
+		return d.awaitInputs(ctx, shared.inputs)
 	})
 	return q, p, err
 }
@@ -123,7 +124,7 @@ func (d *Database) planStanding(ctx context.Context, r StandingRequest, held rou
 	ctx, done := s.beginActivity(ctx, r.Text)
 	defer done()
 	return s.clientError(ctx, errs.Guard(func() (err error) {
-		p := &StandingPlan{Columns: prep.columns, Settings: s.parsedSettings().Settings, reads: prep.calls.Reads}
+		p := &StandingPlan{Columns: prep.columns, Settings: s.parsedSettings().Settings, reads: prep.calls.Reads, inputs: s.latestInputs(prep)}
 		if p.Query, q.Arguments, err = s.extractArguments(ctx, prep, params); err != nil {
 			return err
 		}

@@ -212,7 +212,12 @@ func (k *overKafka) openCluster(ctx context.Context, connect connector) error {
 	options.Dropping, options.Ranging, options.Expired = k.beforeDrop, k.beforeRanges, k.expired
 	options.Follow = func(clusterID string, commits log.TopicID) error {
 		name := datadir.OriginName(clusterID, options.Name)
-		if err := k.Dir.Rejoin(datadir.Origin{Log: name, Commits: commits.String()}); err != nil {
+		origin := datadir.Origin{Log: name, Commits: commits.String()}
+		if mayWrite := !k.Follow || k.writesAlone; mayWrite && k.Dir.Paused && k.Dir.Meta.Restored == origin {
+			return errs.New(errs.Invalid, "%s is a paused copy of this database, and would take the place of the server that writes it", k.Dir.Path).
+				WithHint("To look at the copy, start it without --brokers. To replace that server, remove %s from the directory.", datadir.PausedSignal)
+		}
+		if err := k.Dir.Rejoin(origin); err != nil {
 			return err
 		}
 		if err := k.Dir.Follows(name); err != nil {
