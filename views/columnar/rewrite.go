@@ -63,9 +63,13 @@ type rewriteInput struct {
 }
 
 // CatchUp converts the rows of the appends up to a Position that earlier calls have not converted, and returns their number. The store must
-// have those appends, and none of the rows may expire or be erased until Replace. After an error, the Rewrite can only be released.
+// have those appends, and none of the rows may expire or be erased until Replace. A Rewrite with a base goes no further than that base has
+// come. After an error, the Rewrite can only be released.
 func (w *Rewrite) CatchUp(ctx context.Context, through delta.Position) (rows int64, err error) {
 	defer workers.BeginRare()()
+	if w.base != nil && w.base.through.Less(through) {
+		through = w.base.through
+	}
 	inputs := w.holdInputs()
 	defer func() {
 		for _, in := range inputs {

@@ -121,3 +121,19 @@ func TestOfferedRewriteNeedsAllRows(t *testing.T) {
 		t.Error("a released rewrite keeps its files")
 	}
 }
+
+func TestRewriteOfARewriteSkipsNoAppend(t *testing.T) {
+	s := openStore(t, Options{FS: vfs.NewMem()})
+	snapshotOf(t, s, s.Apply(at(1), streamRows(1))).Close()
+	first := timesTen(s)
+	defer first.Release()
+	second := s.NewRewrite(stream, first, first.Conversion)
+	defer second.Release()
+	catchUp(t, first, at(1))
+	snapshotOf(t, s, s.Apply(at(2), streamRows(3))).Close()
+	catchUp(t, second, at(2))
+	catchUp(t, first, at(2))
+	catchUp(t, second, at(2))
+	s.Replace(at(3), second, nil)
+	wantValues(t, snapshotOf(t, s, s.Apply(at(3), streamRows(4))), 100, 300, 4)
+}
