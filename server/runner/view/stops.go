@@ -96,7 +96,7 @@ func (k *Task) repeatStop(t *Step) {
 // it may with less memory. The new query would get them instead.
 func (k *Task) hasStoppedOnlyInReplay(t *Step, old *view) bool {
 	rel := k.v.rel
-	isReplayed := !k.o.replayEnd.Less(t.To)
+	isReplayed := !k.o.replayEnd.Less(t.To) && !k.o.repaired && !k.o.WithoutViews // A repair has not run the view either.
 	hasMissed := old.stopCause != nil && k.pause != nil && k.pause.After.Less(t.From)
 	if !isReplayed || !hasMissed || !rel.Final && !rel.KeepsRows || rel.Semantics < catalog.WatermarkSemantics || old.hasSameRowsAs(rel) {
 		return false
