@@ -77,7 +77,7 @@ func findRowStar(t *textedit.Editor, at int32) int {
 func (c AttributeChange) respell(a *analyzer, t *textedit.Editor) {
 	for _, u := range a.trace.types {
 		if u.literal != nil && u.literal.Typ.UsesComposite(c.New.OID()) {
-			next := c.Type(u.literal.Typ)
+			next := a.o.Catalog.Enums().Bind(c.Type(u.literal.Typ))
 			t.Literal(u.at, row.Widen(next, u.literal.Value).Text(next))
 		}
 	}
