@@ -52,10 +52,13 @@ func (d *Stores) awaitDefinitions(ctx context.Context, relations []*catalog.Rela
 }
 
 // checkPinned fails with 40001 if the name of a relation, or of one of its columns, refers to something else now than in the transaction's
-// snapshot v. The transaction would otherwise find no rows, or rows that never existed under that name. Relations that the transaction has
-// defined itself are not checked.
+// snapshot v. The transaction would otherwise find no rows, or rows that never existed under that name. The names of relations that the
+// transaction has defined itself are not checked.
 func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) error {
 	for _, rel := range relations {
+		if d.hasOtherRowsSince(v, rel) {
+			return alteredSinceSnapshot(rel)
+		}
 		// A relation is skipped if the snapshot has the same definition, or if its definition is not the committed one.
 		if v.Catalog.Version(rel.ID) == rel.Version || d.o.Catalog.Current().Version(rel.ID) != rel.Version {
 			continue
@@ -65,10 +68,25 @@ func (d *Stores) checkPinned(v *version.Version, relations []*catalog.Relation) 
 		// An ALTER TABLE that rewrites the rows replaces the table by one with a new id, which an earlier snapshot does not know.
 		rewrittenSince := rel.Replaces != 0 && v.Catalog.Version(rel.ID) == 0
 		if nameChangedMeaning || rewrittenSince {
-			return errs.SQL(codes.SerializationFailure, "relation %q was replaced or altered after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")
+			return alteredSinceSnapshot(rel)
 		}
 	}
 	return nil
+}
+
+// hasOtherRowsSince reports whether a commit after the snapshot v has rewritten a relation under the same id, so that the rows in v do not
+// fit its columns.
+func (d *Stores) hasOtherRowsSince(v *version.Version, rel *catalog.Relation) bool {
+	if rel.Kind != catalog.Stream && rel.Kind != catalog.MaterializedView {
+		return false
+	}
+	old, existed := v.Catalog.ByID(rel.ID)
+	now, exists := d.o.Catalog.Current().ByID(rel.ID)
+	return existed && exists && (old.RestatedAt != now.RestatedAt || rel.Kind == catalog.MaterializedView && len(old.Columns) != len(now.Columns))
+}
+
+func alteredSinceSnapshot(rel *catalog.Relation) error {
+	return errs.SQL(codes.SerializationFailure, "relation %q was replaced or altered after the transaction took its snapshot", rel.Name).WithHint("Retry the transaction.")
 }
 
 // columnsMoved reports whether a name means another column in the later definition of a relation.
