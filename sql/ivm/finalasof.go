@@ -113,7 +113,7 @@ func (c *compiler) finalAsOf(n *optimize.NearestJoin, keys joinParts, need map[i
 	if n.Order[0].Desc {
 		q.run, q.carryWidth = j.joinLatest, len(both.cols)
 	} else {
-		q.waitsFor = fmt.Sprint("the next row within ", j.lookahead)
+		q.waitsFor, q.neighbours = fmt.Sprint("the next row within ", j.lookahead), q.describeInput
 	}
 	return c.sequence(q)
 }

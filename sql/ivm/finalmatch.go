@@ -32,6 +32,7 @@ func (c *compiler) finalMatch(n *plan.Match, read, need map[int]bool) (*nodeOutp
 	return c.sequence(machineSpec{
 		label:         "match_recognize; " + describeNode(alone),
 		waitsFor:      "a match within " + n.Within.String(),
+		neighbours:    func() string { return describeMatches(n) },
 		input:         n.Input,
 		partitionBy:   n.PartitionBy,
 		time:          n.OrderBy[0].Expr,

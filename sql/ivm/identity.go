@@ -28,13 +28,16 @@ func identify(list ...expr.Expr) string {
 	return b.String()
 }
 
+// routineMark is in the identity of each expression that calls a user's routine.
+const routineMark = " routine "
+
 // unprinted returns what describe leaves out of an expression, apart from its children.
 func unprinted(e expr.Expr) string {
 	text := " " + identifyType(e.Type())
 	switch e := e.(type) {
 	case *expr.Call:
 		if r := e.Func.Routine; r != nil {
-			text += fmt.Sprintf(" routine %d %q", e.Func.OID, r.Collation)
+			text += fmt.Sprintf("%s%d %q", routineMark, e.Func.OID, r.Collation)
 		}
 	case *expr.IsNull:
 		text += fmt.Sprint(" fields ", e.Fields)

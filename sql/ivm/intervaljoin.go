@@ -213,6 +213,7 @@ func (c *compiler) waitingJoin(n *plan.Join, need map[int]bool) (*nodeOutput, er
 		}
 		// KeepLate emits a row that arrives behind the watermark at once, instead of dropping it.
 		wait := machineSpec{label: "wait for a partner", input: n, time: times[i], read: need, output: n.Cols, need: need, run: emitAll}
+		wait.neighbours = func() string { return describePartners(n) }
 		noMorePartners := c.derived.partnerFrontier(n, side, bounds[side]).withLag(bounds[side].slack)
 		final, err := c.addSequence(unmatched, wait, op.SequenceSpec{KeepLate: true}, noMorePartners)
 		if err != nil {

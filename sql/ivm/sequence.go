@@ -45,6 +45,8 @@ type machineSpec struct {
 	bound *op.RankBound
 	// waitsFor describes what else a row waits for after the watermark has passed it, such as the next row. It is empty if there is nothing.
 	waitsFor string
+	// neighbours describes the other rows that decide when a row is emitted (neighbours.go). It is nil if the watermark alone decides.
+	neighbours func() string
 	// eventLifetime is how long, in event time, a row may affect other rows after the watermark has passed it. It adds to timedCircuit.eventLifetime.
 	eventLifetime int64
 	// carryWidth is the number of values that the machine keeps for each partition between calls (partition.carry).
@@ -52,6 +54,11 @@ type machineSpec struct {
 	// run processes the rows of one partition that the watermark has passed. If partition.canSkipRow allows it, run reports a failing row as a
 	// fault and continues. If run returns an error that depends only on the rows, the whole partition becomes a fault.
 	run func(ctx context.Context, p *partition) error
+}
+
+// describeInput is the neighbours of a machine whose rows wait for the next ones of their partition.
+func (q machineSpec) describeInput() string {
+	return neighbourhood{keys: q.partitionBy, values: append(orderExprs(q.order), q.time)}.describe(q.input)
 }
 
 // partition is one partition during its turn, which is one call of the state machine. In the embedded op.Turn, Times has each row's event time,
@@ -165,6 +172,9 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 	}
 	if q.sessions == nil {
 		c.timed.watermarks.waits = append(c.timed.watermarks.waits, w)
+		if q.neighbours != nil {
+			c.timed.watermarks.neighbours = append(c.timed.watermarks.neighbours, q.neighbours)
+		}
 	}
 	label := fmt.Sprintf("in time order of $%d by %v: %s; %s show %v arrival %v", spec.Time, spec.Input.Keys, q.label, describeInputs(spec.Input), m.outputColumns, spec.ByArrival)
 	out.schema = row.ArrowSchema(m.schema)

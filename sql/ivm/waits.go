@@ -91,9 +91,11 @@ const (
 // describeByName describes expressions over the columns of a node, in a text that does not depend on the places of those columns.
 func describeByName(n plan.Node, list []expr.Expr) (text string) {
 	for _, e := range list {
-		text += describe(plan.Substitute(e, func(col *expr.Column) expr.Expr {
-			return &expr.Const{Value: row.NewText(n.Columns()[col.Index].Name), Typ: row.T(row.Text)}
-		}))
+		text += describe(plan.Substitute(e, func(col *expr.Column) expr.Expr { return textConstant(n.Columns()[col.Index].Name) }))
 	}
 	return text
+}
+
+func textConstant(s string) expr.Expr {
+	return &expr.Const{Value: row.NewText(s), Typ: row.T(row.Text)}
 }

@@ -176,7 +176,7 @@ const adviceToAccept = "Create a second view with the new query. To keep the sto
 
 // keepsOpenWindows refuses to replace a final view whose open windows have events that have expired. Only the running circuit has those.
 func (d *definer) keepsOpenWindows(old *catalog.Relation) (refusal error) {
-	if !old.Final || d.acceptsLoss(old) || d.findExpired(old) == nil {
+	if !old.Final || d.acceptsLoss(old) || d.s.isReprocessed(old) || d.findExpired(old) == nil {
 		return nil
 	}
 	was := d.programs(d.s.db.o.Catalog.Current())(old)
@@ -310,6 +310,12 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	default:
 		sameID = true
 	}
+	if d.s.isReprocessed(old) { // Neither it nor a view above it keeps a row.
+		for _, view := range d.s.snapshot().WithDependents(old) {
+			d.noteReprocessed(view)
+		}
+		return sameID, nil
+	}
 	if why := d.whySettled(old); why != "" || sameID && old.AppendOnly && d.hasEmitted(old) {
 		if err := d.keepsOnlyForPublications(old); err != nil {
 			return false, err
@@ -362,6 +368,11 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 	if reason != nil {
 		return d.settledError(old, why).WithDetail("Its stored rows cannot be kept: %v.", reason)
 	}
+	if is.MovesOpenRows(was, d.replacesRoutine()) && !d.acceptsLoss(old) {
+		return d.settledError(old, why).
+			WithDetail("The new query may end a session or a match elsewhere, or give an event other neighbours or partners, so events could be in two rows or in none.").
+			WithHint("To compute all rows again, first run SELECT reprocess('%s') in the same transaction. %s", old.Name, adviceToAccept)
+	}
 	d.noteContinued(old)
 	if err := d.checkKeptRows(old, rel, is, "again"); err != nil {
 		return err
@@ -371,6 +382,14 @@ func (d *definer) keepRows(old, rel *catalog.Relation, why string, sameID bool) 
 		return nil
 	}
 	return d.continueReaders(old, !sameID, programOf)
+}
+
+// replacesRoutine reports whether the views are replaced because the statement has changed a routine.
+func (d *definer) replacesRoutine() bool {
+	return d.before != nil && slices.ContainsFunc(d.s.snapshot().Routines(), func(r *catalog.Routine) bool {
+		was := d.before.Routine(r.ID)
+		return was != nil && !was.SameBehavior(r)
+	})
 }
 
 // checkContinuation returns the reason why a new program cannot go on from that of the view old, or nil.

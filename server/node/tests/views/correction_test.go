@@ -34,7 +34,11 @@ func TestACorrectionGivesTheRowsOfTheCorrectQuery(t *testing.T) {
 	p.exec("CREATE MATERIALIZED VIEW other AS TABLE s")
 	define := func(prefix, divisor string) {
 		for name, query := range queries {
-			p.exec(fmt.Sprintf(replaceFinal, prefix+name, strings.ReplaceAll(query, "$k", divisor)))
+			statement := fmt.Sprintf(replaceFinal, prefix+name, strings.ReplaceAll(query, "$k", divisor))
+			if name == "outer" || name == "alone" || name == "pattern" { // The divisor decides about partners and matches.
+				statement = strings.Replace(statement, "emit", "discard_expired, emit", 1)
+			}
+			p.exec(statement)
 		}
 	}
 	define("right_", "greatest(k, 1)")

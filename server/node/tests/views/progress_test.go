@@ -45,7 +45,7 @@ var resumedQueries = [][2]string{
 	{"visits", "SELECT k, window_start, window_end, count(*) n $more FROM session(clean, ts, '12 s', k) WHERE k <> $mark GROUP BY 1, 2, 3"},
 	{"totals", "SELECT ts, count(*) OVER (ORDER BY ts) n, lead(ts) OVER (PARTITION BY k ORDER BY ts) $more FROM s WHERE k <> $mark"},
 	{"alone", "SELECT a.ts, b.ts partner $more FROM s a LEFT JOIN clean b ON b.k = a.k AND b.ts BETWEEN a.ts + interval '1 s' AND a.ts + interval '9 s' WHERE a.k <> $mark"},
-	{"twos", "SELECT * $more FROM s MATCH_RECOGNIZE (ORDER BY ts MEASURES a.ts AS x, b.ts AS y PATTERN (a b) DEFINE b AS k <> $mark)"},
+	{"twos", "SELECT * $more FROM s MATCH_RECOGNIZE (ORDER BY ts MEASURES a.ts AS x, b.ts AS y PATTERN (a b) DEFINE b AS k <> 0) WHERE extract(year FROM x) <> $mark"},
 	{"nested", "SELECT window_start, array_agg(ROW(k, 1)::pair ORDER BY ts) $more FROM tumble(s, ts, '20 s') WHERE k <> $mark GROUP BY 1"},
 	{"named", "SELECT window_start, name, count(*) $more FROM tumble(s, ts, '20 s') JOIN lookup(names) USING (k) WHERE k <> $mark GROUP BY 1, 2"},
 }
@@ -131,6 +131,60 @@ func TestAReplacementKeepsWhatRowsWaitFor(t *testing.T) {
 		nodetest.Refused(t, p.c, fmt.Sprintf(replaceFinal, fmt.Sprint("v", i), fmt.Sprintf(query, 2)), "55000")
 	}
 	p.exec(fmt.Sprintf(replaceFinal, "v1", "SELECT count(*), count(DISTINCT k) kinds, window_end FROM hop(s, ts, '1 s', '10 s') GROUP BY window_end"))
+}
+
+// The event at 14 s joins the others into one session, which is open. Without it the first has closed, and its event would be in no row.
+func TestAReplacementKeepsTheNeighboursOfOpenEvents(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	p.exec("CREATE VIEW plain AS SELECT * FROM s", "CREATE FUNCTION counts(ts timestamptz) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN true; END'")
+	p.insert(1, -100, -90, 7, 14, 21, 28)
+	const (
+		always  = "ts IS NOT NULL"
+		without = "extract(second FROM ts AT TIME ZONE 'UTC') <> 14"
+		visits  = "SELECT count(*) AS n $more FROM session($in, ts, '10 s', k) GROUP BY k, window_start"
+	)
+	for i, query := range []string{
+		"WITH e AS (SELECT * FROM s WHERE $if) " + strings.ReplaceAll(visits, "$in", "e"),
+		"SELECT lead(k) OVER (PARTITION BY k ORDER BY ts) $more FROM s WHERE $if",
+		"SELECT * $more FROM s MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES count(*) AS n PATTERN (a b) DEFINE b AS $if)",
+		"SELECT a.ts $more FROM s a LEFT JOIN (SELECT * FROM s WHERE $if) b ON b.k = a.k AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'",
+		"SELECT a.ts, b.ts AS next $more FROM s a LEFT JOIN LATERAL (SELECT ts FROM s WHERE $if AND k = a.k AND ts > a.ts ORDER BY ts LIMIT 1) b ON true",
+	} {
+		define := func(condition, more string) string {
+			return fmt.Sprintf(replaceFinal, fmt.Sprint("v", i), strings.NewReplacer("$if", condition, "$more", more).Replace(query))
+		}
+		p.exec(define(always, ""))
+		nodetest.Refused(t, p.c, define(without, ""), "55000")
+		p.exec(define(always, ", 1 AS more"), strings.Replace(define(without, ", 1 AS more"), "emit", "discard_expired, emit", 1))
+	}
+
+	p.exec("CREATE VIEW called AS SELECT * FROM s WHERE counts(ts)")
+	for in, change := range map[string]string{
+		"plain":  "CREATE OR REPLACE VIEW plain AS SELECT * FROM s WHERE " + without,
+		"called": "CREATE OR REPLACE FUNCTION counts(ts timestamptz) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS $$BEGIN RETURN " + without + "; END$$",
+	} {
+		p.exec(fmt.Sprintf(replaceFinal, "over_"+in, strings.NewReplacer("$in", in, "$more", "").Replace(visits)))
+		nodetest.Refused(t, p.c, change, "55000")
+		p.exec("BEGIN", "SELECT reprocess('over_"+in+"')", change, "COMMIT")
+	}
+	p.insert(1, 500)
+	nodetest.Expect(t, p.c, "SELECT (SELECT sum(n) FROM over_plain), (SELECT sum(n) FROM over_called)", "5|5")
+}
+
+func TestAReprocessedViewTakesAnyQuery(t *testing.T) {
+	p := startPipeline(t, "partitions = 1")
+	const windows = "SELECT window_start AS ts, count(*) AS n FROM tumble(s, ts, '%d s') GROUP BY 1"
+	p.exec(fmt.Sprintf(replaceFinal, "lower", fmt.Sprintf(windows, 10)), "CREATE PUBLICATION sent FOR TABLE lower WITH (topic = 'out', key = 'ts')",
+		fmt.Sprintf(replaceFinal, "upper", "SELECT window_start, count(*) AS n FROM tumble(lower, ts, '60 s') GROUP BY 1"))
+	p.insert(1, 0, 10, 20, 30, 100, 200)
+	const published = "SELECT string_agg(n, ' ' ORDER BY _key) FROM (SELECT DISTINCT ON (_key) _key, _value::json->>'n' AS n FROM out ORDER BY _key, _offset DESC) last"
+	nodetest.Eventually(t, p.c, published, "1 1 1 1 1")
+	p.exec("BEGIN", "SELECT reprocess('lower')", fmt.Sprintf(replaceFinal, "lower", fmt.Sprintf(windows, 20)), "COMMIT")
+	p.insert(1, 300)
+	nodetest.Expect(t, p.c, "SELECT n FROM lower ORDER BY ts", "2\n2\n1\n1")
+	nodetest.Expect(t, p.c, "SELECT n FROM upper ORDER BY window_start", "2\n1\n1")
+	nodetest.Eventually(t, p.c, published, "2 2 1 1")
+	p.s.CheckReplay(t)
 }
 
 func TestACorrectedQueryComputesTheFailingEvents(t *testing.T) {
