@@ -93,7 +93,7 @@ func Compile(env Env, r *catalog.Restatement) (_ *Program, err error) {
 // compile binds a text over the earlier columns as the expression of one more generated column, which has the type of to.
 func compile(r *catalog.Restatement, text string, to catalog.Column) (expr.Evaluator, error) {
 	over := *r.Before
-	over.Enums, over.Columns = r.Enums, append(slices.Clip(over.Columns), catalog.Column{Name: "\x00", Type: to.Type, Generated: text})
+	over.Enums, over.Columns = r.Enums, append(slices.Clip(over.Columns), catalog.Column{Name: "\x00", Type: to.Type, Generated: text, Hidden: true})
 	e, err := bind.Generated(&over, len(r.Before.Columns))
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -56,8 +57,8 @@ func (d *definer) reread(stream *catalog.Relation) (int64, error) {
 		case c.Hidden || isIndexed(stream, i):
 		case c.Generated != "":
 			r.Generate = append(r.Generate, i)
-		case c.Converted || d.s.sharesName(stream, i):
-			d.s.notice(codes.SuccessfulCompletion, "column %q keeps its values: it was converted, or another column has had its name", c.Name)
+		case c.Converted || d.s.sharesName(stream, i) || reusesLabel(d.s.snapshot(), c.Type):
+			d.s.notice(codes.SuccessfulCompletion, "column %q keeps its values: it was converted, or its name or one of its labels has meant another", c.Name)
 		default:
 			r.Reread = append(r.Reread, i)
 		}
@@ -70,6 +71,22 @@ func (d *definer) reread(stream *catalog.Relation) (int64, error) {
 		return 0, err
 	}
 	return p.Events, nil
+}
+
+// reusesLabel reports whether two labels of an enum in a type have had the same name, so that a record does not say which of them it means.
+func reusesLabel(snap *catalog.Snapshot, t row.Type) bool {
+	for _, enum := range t.AppendEnums(nil) {
+		meant := map[string]int64{}
+		for _, label := range snap.Enums().Lookup(enum.EnumOID()).Labels {
+			for _, name := range append(slices.Clip(label.Former), label.Name) {
+				if number, isTaken := meant[name]; isTaken && number != label.Number {
+					return true
+				}
+				meant[name] = label.Number
+			}
+		}
+	}
+	return false
 }
 
 // listViewsAbove returns the materialized views that are computed from some relations, each after those that it reads.

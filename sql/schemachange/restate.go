@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"slices"
 
@@ -32,20 +33,25 @@ type restatedStreams map[*catalog.Restatement]*columnar.Rewrite
 
 // findRestated returns the result of the transaction's last restatement of a stream, or nil.
 func (s *Changer) findRestated(stream delta.RelationID) *columnar.Rewrite {
+	return s.findRestatedUpTo(stream, math.MaxUint64)
+}
+
+func (s *Changer) findRestatedUpTo(stream delta.RelationID, version uint64) *columnar.Rewrite {
 	if len(s.restated) == 0 {
 		return nil
 	}
 	for _, r := range slices.Backward(s.records()) {
-		if r.ID == stream && r.Restatement != nil {
+		if r.ID == stream && r.Restatement != nil && r.Version <= version {
 			return s.restated[r.Restatement]
 		}
 	}
 	return nil
 }
 
-// Restated returns the stored events of a stream as the transaction has changed them, or nil if it has not.
+// Restated returns the stored events of a stream as the transaction has changed them up to that definition, or nil if it has not. A cursor
+// may have an earlier definition than the last.
 func (s *Changer) Restated(stream *catalog.Relation) *columnar.Relation {
-	if w := s.findRestated(stream.ID); w != nil {
+	if w := s.findRestatedUpTo(stream.ID, stream.Version); w != nil {
 		return w.Rows()
 	}
 	return nil

@@ -2,12 +2,15 @@ package schemachange
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/ivm"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/restate"
@@ -28,7 +31,7 @@ func (d *definer) alterEvents(st *plan.Alter, old, next *catalog.Relation) error
 		}
 		r.Convert[c.Column] = c.Text
 		next.Columns[c.Column].Before = nil // every event has the column now
-		if !keepsIdentity(c.Expr, c.Column) {
+		if !keepsIdentity(c.Expr, c.Column) || mayRound(c.Expr) {
 			next.Columns[c.Column].Converted = true
 		}
 	}
@@ -75,6 +78,29 @@ func (d *definer) alterEvents(st *plan.Alter, old, next *catalog.Relation) error
 		p.Changed[i] = p.Changed[i] || !was.Type.Same(next.Columns[i].Type)
 	}
 	return d.followColumns(before, old, p.Changed, st.RetypesViews)
+}
+
+// mayRound reports whether a chain of casts may round a number or cut a text, where it could also have failed.
+func mayRound(e expr.Expr) bool {
+	cast, isCast := e.(*expr.Cast)
+	if !isCast {
+		return false
+	}
+	scaleOf := func(t row.Type) int32 {
+		if t.OID == row.Int2 || t.OID == row.Int4 || t.OID == row.Int8 {
+			return 0
+		}
+		if _, scale, isBounded := t.PrecisionScale(); isBounded && t.OID == row.Numeric {
+			return scale
+		}
+		return math.MaxInt32
+	}
+	from := cast.Arg.Type()
+	rounds := scaleOf(cast.To) < scaleOf(from) && (from.OID == row.Numeric || cast.To.OID == row.Numeric) // A text is no integer unless it is whole.
+	length, isBounded := cast.To.Length()
+	was, wasBounded := from.Length()
+	cuts := cast.To.OID == row.VarChar && isBounded && cast.Context == expr.Explicit && (!wasBounded || length < was)
+	return rounds || cuts || mayRound(cast.Arg)
 }
 
 // checkUnstored is for a stream that the transaction has created, and that so reads its topic by its last definition. differs says that the

@@ -5,6 +5,8 @@ import (
 	"net/url"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
@@ -75,4 +77,54 @@ func TestRestatementCatchesUpWithAppends(t *testing.T) {
 	nodetest.Exec(t, writer, "COMMIT")
 	fixture.MustSucceed(t, <-altered)
 	nodetest.Expect(t, c, "SELECT count(*), sum(n), (TABLE total) FROM plain", "30001|902030000|902030000")
+}
+
+func TestARestatementReadsTheWholeEvent(t *testing.T) {
+	t.Parallel()
+	_, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE plain (n int, j jsonb) WITH (append_only)", "INSERT INTO plain VALUES (1), (2), (NULL)",
+		`SELECT remove_events('plain', $$plain IS NULL OR to_jsonb(plain) @> '{"n": 2}'$$)`, "ALTER TABLE plain ALTER j TYPE jsonb USING to_jsonb(plain)")
+	nodetest.Expect(t, c, "TABLE plain", `1|{"j": null, "n": 1}`)
+}
+
+func TestReprocessingGivesNoEventTheLabelThatHasTakenItsName(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TYPE state AS ENUM ('done')", "CREATE TABLE plain (one state, many state[]) WITH (append_only)")
+	fixture.Send(t, fixture.NewProducer(t, s.Kafka), &kgo.Record{Topic: "plain", Value: []byte(`{"one": "done", "many": ["done"]}`)})
+	nodetest.Exec(t, c, "ALTER TYPE state RENAME VALUE 'done' TO 'archived'", "SELECT reprocess('plain')", "ALTER TYPE state ADD VALUE 'done'", "SELECT reprocess('plain')")
+	nodetest.Expect(t, c, "TABLE plain", "archived|{archived}")
+}
+
+func TestEarlierReadersGetNoEventsOfAnotherType(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE plain (n int) WITH (append_only)", "INSERT INTO plain VALUES (7)")
+	report := s.Connect(t)
+	nodetest.Exec(t, report, "BEGIN ISOLATION LEVEL REPEATABLE READ", "TABLE e")
+	nodetest.Exec(t, c, "BEGIN", "DECLARE first CURSOR FOR SELECT n * 2 FROM plain", "ALTER TABLE plain ALTER n TYPE float8 USING n / 2.0",
+		"DECLARE second CURSOR FOR SELECT n * 3 FROM plain", "ALTER TABLE plain ALTER n TYPE text")
+	nodetest.Expect(t, c, "FETCH first", "14")
+	nodetest.Expect(t, c, "FETCH second", "10.5")
+	nodetest.Exec(t, c, "COMMIT")
+	nodetest.Refused(t, report, "TABLE plain", "40001")
+}
+
+func TestPublishedEventsAreNotRounded(t *testing.T) {
+	t.Parallel()
+	_, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE plain (n numeric(5, 2), s text) WITH (append_only)", "INSERT INTO plain VALUES (1.66, 'long')",
+		"CREATE PUBLICATION p FOR TABLE plain WITH (topic = 'out')")
+	for _, change := range []string{"n TYPE int", "n TYPE numeric(5, 1)", "s TYPE varchar(2) USING s::varchar(2)"} {
+		nodetest.Refused(t, c, "ALTER TABLE plain ALTER "+change, "2BP01")
+	}
+	nodetest.Exec(t, c, "ALTER TABLE plain ALTER n TYPE numeric(9, 3)", "ALTER TABLE plain ALTER n TYPE numeric", "ALTER TABLE plain ALTER s TYPE varchar(9)")
+}
+
+func TestALiteralWithALabelGainsAnAttribute(t *testing.T) {
+	t.Parallel()
+	_, c := start(t)
+	nodetest.Exec(t, c, "CREATE TYPE state AS ENUM ('done')", "CREATE TYPE job AS (s state)", "CREATE VIEW jobs AS SELECT '(done)'::job",
+		"ALTER TYPE job ADD ATTRIBUTE n int")
+	nodetest.Expect(t, c, "TABLE jobs", "(done,)")
 }
