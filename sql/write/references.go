@@ -63,7 +63,8 @@ func (s *Statement) checkParent(ctx context.Context, rel *catalog.Relation, fk *
 	if err != nil || there {
 		return err
 	}
-	if same && !s.tx.Changed(to.Parent.ID) { // otherwise SET DEFAULT may have led back to what this transaction removed
+	// Otherwise SET DEFAULT may have led back to what this transaction removed, or old itself may still wait for its parent.
+	if same && !s.tx.Changed(to.Parent.ID) && !s.ParentsMayFollow {
 		return errs.SQL(codes.SerializationFailure, "could not serialize access due to concurrent delete").WithHint("Retry the transaction.")
 	}
 	return missingParent(rel, to.Parent, fk, r)
