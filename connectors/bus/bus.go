@@ -36,6 +36,8 @@ type Source struct {
 	Key *feed.Key
 	// Now replaces From.After with the present.
 	Now bool
+	// IsNew says that nothing was read yet, so that From may move back to where a view's step began.
+	IsNew bool
 	// Exact makes it an error that an append-only view is computed again with other rows. Otherwise its later rows follow.
 	Exact bool
 	// HoldsRows makes that an error after an erasure too.
@@ -184,6 +186,13 @@ func (s *Subscription) start() error {
 		if err := s.checkRows(v, rel, source); err != nil {
 			return err
 		}
+		if source.IsNew && !source.From.Snapshot {
+			var err error
+			if source.From, err = s.bus.Feed.BeginningOf(rel, source.From.After); err != nil {
+				return err
+			}
+		}
+		s.sources[i].IsNew = false
 		st := &stream{head: Event{Source: i}}
 		st.next, st.stop = iter.Pull(func(yield func(feed.Change) bool) {
 			// The stream outlives each call of Next, and reads only what is there.

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -60,6 +61,23 @@ func (f *Feed) Continues(rel *catalog.Relation, from Place) error {
 		}
 	}
 	return nil
+}
+
+// BeginningOf returns the place from which a new reader gets all changes of a relation after a Position. If a view has passed that Position
+// within a step, the reader gets the whole step.
+func (f *Feed) BeginningOf(rel *catalog.Relation, after log.Position) (Place, error) {
+	if rel.Kind != catalog.MaterializedView {
+		return Place{After: after}, nil
+	}
+	m, _, err := f.o.Views.Marked(after)
+	if err != nil {
+		return Place{}, err
+	}
+	interval, err := f.o.Views.FindUnknown(rel.ID, after, m)
+	if interval != nil && interval.Cause == heap.Passed {
+		after = interval.After
+	}
+	return Place{After: after}, err
 }
 
 // nextCut returns the first Position from at on at which all members compute all views (a shared cut), and at which this view has its

@@ -73,7 +73,11 @@ func (r *reader) snapshotAt(v *version.Version, at log.Position) (log.Position, 
 			at = list[0].to
 		}
 	}
-	if err != nil || !r.atCuts(v) {
+	isUnknown := false
+	if err == nil && r.rel.Kind == catalog.MaterializedView { // A view that is behind takes several ticks in one step.
+		_, isUnknown, err = r.o.findUnknown(r.rel, at)
+	}
+	if err != nil || !r.atCuts(v) && !isUnknown {
 		return at, err
 	}
 	return r.nextCut(v, at, list)

@@ -307,3 +307,20 @@ func awaitGrowth(ctx context.Context, t *testing.T, broker, topic string) {
 		first = end
 	}
 }
+
+// A view without an incremental form takes all commits that wait for it in one step, and so passes the publications' own.
+func TestAPublicationBeginsWithinAStepOfItsView(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", `CREATE MATERIALIZED VIEW v AS
+		WITH RECURSIVE r (id, n) AS (SELECT id, 0 FROM t UNION ALL SELECT id, n + 1 FROM r WHERE n < 20000) SELECT id, count(*) FROM r GROUP BY id`)
+	for id, copies := range []string{"true", "false", "true", "false"} {
+		own := strings.NewReplacer("#", fmt.Sprint(id)).Replace
+		nodetest.Exec(t, c, own("INSERT INTO t VALUES (#)"), own("INSERT INTO t VALUES (1#)"),
+			own("CREATE PUBLICATION p# FOR TABLE v WITH (topic = 'out#', key = 'id', copy_data = "+copies+")"), own("INSERT INTO t VALUES (2#)"))
+	}
+	nodetest.Exec(t, c, "TABLE v", "INSERT INTO t VALUES (99)")
+	for id := range 4 {
+		nodetest.Eventually(t, c, fmt.Sprintf("SELECT count(*) FROM out%d WHERE (_value::json->>'id')::int IN (2%[1]d, 99)", id), "2")
+	}
+	nodetest.Eventually(t, c, differs(lastOfKeys("out2", ""), "v"), "")
+}

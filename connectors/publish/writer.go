@@ -71,7 +71,7 @@ func (j *job) newWriter(ctx context.Context) (*writer, error) {
 				return nil, err
 			}
 		}
-		sources[i] = bus.Source{Relation: m.Relation, From: j.ledger.of(m).Place, Key: key}
+		sources[i] = bus.Source{Relation: m.Relation, From: j.ledger.of(m).Place, IsNew: j.ledger.get(m.ID).Version == 0, Key: key}
 	}
 	events, err := j.o.Bus.Subscribe(ctx, sources...)
 	if err != nil {
