@@ -135,6 +135,8 @@ func (a *analyzer) routineCall(s *scope, fc *pg.FuncCall, in place, list []*cata
 	switch {
 	case err != nil:
 		return nil, err
+	case o == nil && parse.Names(fc.Funcname)[0] == list[0].Qualifier():
+		return nil, a.at(fc.Location, errs.SQL(codes.UndefinedFunction, "function %s does not exist", strings.TrimPrefix(c.signature(), list[0].Qualifier()+".")))
 	case o == nil:
 		return a.builtinCall(s, fc, in)
 	case o.Kind == catalog.Procedure:
