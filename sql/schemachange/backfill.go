@@ -11,8 +11,10 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/processors"
 	"github.com/miracledb/miracledb/sql/backfill"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // Before its commit, a transaction has its materialized views computed beside their old rows, from their inputs as it will leave them. The
@@ -44,7 +46,7 @@ func (s *Changer) Backfill(ctx context.Context) (begun Backfills, err error) {
 		if requests[i].IsTentative && ctx.Err() == nil {
 			return nil
 		}
-		return err
+		return s.disclose(requests[i].View, err)
 	}
 	// All must begin while the drafts stand still. Without lending they take turns, which needs less memory.
 	for i, request := range requests {
@@ -68,6 +70,20 @@ func (s *Changer) Backfill(ctx context.Context) (begun Backfills, err error) {
 		return begun, err
 	}
 	return begun, s.resumeConversions(ctx, lendable, reclaim)
+}
+
+// disclose returns the error of a view's backfill, which may be nil, as the role may see it. The view may be another role's.
+func (s *Changer) disclose(view *catalog.Relation, err error) error {
+	e, isSQL := errors.AsType[*errs.Error](err)
+	if !isSQL || processors.DataError(err) == nil {
+		return err
+	}
+	fault, isDisclosed := version.Fault{State: string(e.State)}.Disclosed(s.snapshot(), view, s.who().ReadsAll(s.snapshot()))
+	if isDisclosed {
+		return err
+	}
+	return errs.SQL(e.State, "materialized view %q has an error: %s", view.Name, fault.Message).
+		WithDetail("The failing row is shown to roles that may read all rows of its relations.")
 }
 
 // listChangedViews returns the materialized views that the transaction defines, each after those that it reads.

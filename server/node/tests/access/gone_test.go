@@ -153,3 +153,17 @@ func TestAGrantOpensNoEarlierFieldWithoutAColumn(t *testing.T) {
 		}
 	}
 }
+
+func TestReprocessingQuotesNoRowOfAnotherRolesView(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE ROLE bob; CREATE TABLE s (k int) WITH (append_only); ALTER TABLE s OWNER TO bob",
+		"CREATE TABLE private (k int PRIMARY KEY, x text); INSERT INTO private VALUES (2, 'classified')",
+		"CREATE MATERIALIZED VIEW m AS SELECT (x || left(s.k::text, 0))::int FROM s JOIN private USING (k)", "INSERT INTO s VALUES (2)")
+	for role, isQuoted := range map[string]bool{"bob": false, "NONE": true} {
+		nodetest.Exec(t, c, "SET ROLE "+role)
+		_, err := c.Exec(t.Context(), "SELECT reprocess('s')")
+		if text := fmt.Sprintf("%+v", err); !strings.Contains(text, "22P02") || strings.Contains(text, "classified") != isQuoted {
+			t.Errorf("%s gets %s", role, text)
+		}
+	}
+}
