@@ -253,7 +253,7 @@ func (c *compiler) sessionWatermark(n *plan.Window, due func(int64) bool) (*op.W
 	}
 	w.awaitSources(g, map[*frontierValue]bool{})
 	w.addDueCheck(g, due)
-	w.neighbours = append(w.neighbours, func() string {
+	c.timed.neighbours = append(c.timed.neighbours, func() string {
 		return neighbourhood{keys: sessionsOf(n).PartitionBy, values: sessionsOf(n).Args[:1]}.describe(n.Input)
 	})
 	w.waits = append(w.waits, watermarkWait{kind: "sessions by " + describeByName(n.Input, sessionsOf(n).PartitionBy), frontier: g, span: sessionsOf(n).Args[1].(*expr.Const).Value.Int()})

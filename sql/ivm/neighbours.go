@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// When an event of a session, a match, a lead() or an outer join is emitted depends on the events around it, its neighbours. If a replacement
+// When an event of a session, a match, a lead(), EXISTS or an outer join is emitted depends on the events around it, its neighbours. If a replacement
 // gives it other neighbours, the old query may have emitted what the new one still holds, or hold what the new one counts as emitted. This
 // file describes the neighbours, so that two queries can be compared. Different texts may still mean the same rows.
 
@@ -22,10 +22,8 @@ func (p *Program) MovesOpenRows(old *Program, replacesRoutine bool) bool {
 }
 
 func (p *Program) describeNeighbours() (texts []string) {
-	if w := p.timed.finalWatermarks; w != nil {
-		for _, describe := range w.neighbours {
-			texts = append(texts, describe())
-		}
+	for _, describe := range p.timed.neighbours {
+		texts = append(texts, describe())
 	}
 	slices.Sort(texts)
 	return slices.Compact(texts)
@@ -123,10 +121,10 @@ func describeJoin(n *plan.Join, values []expr.Expr, sides [2]neighbourhood) stri
 	return text
 }
 
-// describePartners describes what decides whether a row of an outer or anti join has a partner.
+// describePartners describes what decides whether a row of an outer, semi or anti join has a partner.
 func describePartners(n *plan.Join) string {
 	return describeJoin(n, nil, [2]neighbourhood{
-		{keys: n.LeftKeys, hasAnyRows: n.Kind == plan.Left || n.Kind == plan.Anti},
+		{keys: n.LeftKeys, hasAnyRows: n.Kind != plan.Right && n.Kind != plan.Full},
 		{keys: n.RightKeys, hasAnyRows: n.Kind == plan.Right},
 	})
 }

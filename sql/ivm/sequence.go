@@ -173,7 +173,7 @@ func (c *compiler) addSequence(s *nodeOutput, q machineSpec, spec op.SequenceSpe
 	if q.sessions == nil {
 		c.timed.watermarks.waits = append(c.timed.watermarks.waits, w)
 		if q.neighbours != nil {
-			c.timed.watermarks.neighbours = append(c.timed.watermarks.neighbours, q.neighbours)
+			c.timed.neighbours = append(c.timed.neighbours, q.neighbours)
 		}
 	}
 	label := fmt.Sprintf("in time order of $%d by %v: %s; %s show %v arrival %v", spec.Time, spec.Input.Keys, q.label, describeInputs(spec.Input), m.outputColumns, spec.ByArrival)

@@ -119,6 +119,8 @@ type timedCircuit struct {
 	hasSequence bool
 	// holdsSessions says that it has an op.Sessions which holds rows until the watermark has closed their session.
 	holdsSessions bool
+	// neighbours has an element for each operator at which other events decide when an event is emitted (neighbours.go).
+	neighbours []func() string
 	// eventLifetime is how long an event may affect other rows after the watermark has closed its window. op.Never means without a bound.
 	eventLifetime int64
 

@@ -53,8 +53,6 @@ type watermarkTracker struct {
 
 	// waits says when each operator emits its rows.
 	waits []watermarkWait
-	// neighbours describe the other events on which that depends (neighbours.go).
-	neighbours []func() string
 	latePointLog
 	exportedWatermarks
 

@@ -2,6 +2,7 @@ package views_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,7 +36,7 @@ func TestACorrectionGivesTheRowsOfTheCorrectQuery(t *testing.T) {
 	define := func(prefix, divisor string) {
 		for name, query := range queries {
 			statement := fmt.Sprintf(replaceFinal, prefix+name, strings.ReplaceAll(query, "$k", divisor))
-			if name == "outer" || name == "alone" || name == "pattern" { // The divisor decides about partners and matches.
+			if slices.Contains([]string{"outer", "alone", "exists", "pattern"}, name) { // The divisor decides about partners and matches.
 				statement = strings.Replace(statement, "emit", "discard_expired, emit", 1)
 			}
 			p.exec(statement)
