@@ -165,6 +165,17 @@ func TestEventsWithoutAKeyAreNotTakenBack(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT _value::json->'n' FROM out_v ORDER BY _offset", "1\n2")
 }
 
+func TestNoMigrationSendsTheEventsFromBeforeAPublication(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	const define = "CREATE OR REPLACE MATERIALIZED VIEW v %s AS SELECT n FROM e WHERE n > %d"
+	nodetest.Exec(t, c, "CREATE TABLE e (n int) WITH (append_only)", fmt.Sprintf(define, "", 0), "INSERT INTO e VALUES (1)", "TABLE v",
+		"CREATE PUBLICATION p FOR TABLE v WITH (topic = 'out', key = 'n', copy_data = false)", "INSERT INTO e VALUES (2)")
+	nodetest.Refused(t, c, "SELECT reprocess('v')", "2BP01")
+	nodetest.Refused(t, c, fmt.Sprintf(define, "", -1), "2BP01")
+	nodetest.Exec(t, c, fmt.Sprintf(define, "WITH (discard_expired)", -1), "INSERT INTO e VALUES (0)")
+	nodetest.Eventually(t, c, "SELECT _value::json->'n' FROM out ORDER BY _offset", "2\n0")
+}
+
 func TestEventsThatCannotBeTakenBackMayBeAddedTo(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)

@@ -123,6 +123,9 @@ func (d *definer) takesBack(r *Records) bool {
 	if r.Query != nil || r.Source.OnlyAdds() && (r.Source.Kind == catalog.Stream || r.Source.Expires()) || !p.Publishes("delete") {
 		return false
 	}
+	if r.Source.OnlyAdds() && !p.Exports() && !p.Is("copy_data") { // The difference would include the events from before the publication.
+		return false
+	}
 	if reader := d.topicRelation(m.Topic); r.Source.OnlyAdds() && reader != nil && reader.Kind == catalog.Stream {
 		return false
 	}
