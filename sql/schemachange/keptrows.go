@@ -310,10 +310,7 @@ func (d *definer) placeRows(old, rel *catalog.Relation) (sameID bool, err error)
 	default:
 		sameID = true
 	}
-	if d.s.isReprocessed(old) { // Neither it nor a view above it keeps a row.
-		for _, view := range d.s.snapshot().WithDependents(old) {
-			d.noteReprocessed(view)
-		}
+	if d.waivesHistory(old) {
 		return sameID, nil
 	}
 	if why := d.whySettled(old); why != "" || sameID && old.AppendOnly && d.hasEmitted(old) {

@@ -178,6 +178,17 @@ func (d *definer) noteReprocessed(view *catalog.Relation) {
 	d.continued[view.ID] = true
 }
 
+// waivesHistory reports whether the transaction reprocesses a view, and then exempts it and all views above it from those checks.
+func (d *definer) waivesHistory(view *catalog.Relation) bool {
+	if !d.s.isReprocessed(view) {
+		return false
+	}
+	for _, above := range d.s.snapshot().WithDependents(view) {
+		d.noteReprocessed(above)
+	}
+	return true
+}
+
 // isReprocessed reports whether the transaction reprocesses a view.
 func (s *Changer) isReprocessed(view *catalog.Relation) bool {
 	committed, ok := s.db.o.Catalog.Current().ByID(s.committedID(view))

@@ -89,7 +89,7 @@ func (d *definer) reshape(old, rel *catalog.Relation) error {
 func (d *definer) keepsNoRows(view *catalog.Relation) error {
 	committed := d.s.db.o.Catalog.Current().In(d.s.session.Database())
 	running, exists := committed.ByID(d.s.committedID(view))
-	if !exists {
+	if !exists || d.waivesHistory(view) {
 		return nil
 	}
 	programOf := func(v *catalog.Relation) *ivm.Program { return d.compileIn(committed, v) }

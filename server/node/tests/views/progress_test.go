@@ -148,6 +148,7 @@ func TestAReplacementKeepsTheNeighboursOfOpenEvents(t *testing.T) {
 		"SELECT lead(k) OVER (PARTITION BY k ORDER BY ts) $more FROM s WHERE $if",
 		"SELECT * $more FROM s MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES count(*) AS n PATTERN (a b) DEFINE b AS $if)",
 		"SELECT a.ts $more FROM s a LEFT JOIN (SELECT * FROM s WHERE $if) b ON b.k = a.k AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'",
+		"SELECT ts $more FROM s a WHERE EXISTS (SELECT FROM s WHERE $if AND k = a.k AND ts BETWEEN a.ts AND a.ts + interval '9 s')",
 		"SELECT a.ts, b.ts AS next $more FROM s a LEFT JOIN LATERAL (SELECT ts FROM s WHERE $if AND k = a.k AND ts > a.ts ORDER BY ts LIMIT 1) b ON true",
 	} {
 		define := func(condition, more string) string {
@@ -184,6 +185,8 @@ func TestAReprocessedViewTakesAnyQuery(t *testing.T) {
 	nodetest.Expect(t, p.c, "SELECT n FROM lower ORDER BY ts", "2\n2\n1\n1")
 	nodetest.Expect(t, p.c, "SELECT n FROM upper ORDER BY window_start", "2\n1\n1")
 	nodetest.Eventually(t, p.c, published, "2 2 1 1")
+	p.exec("BEGIN", "SELECT reprocess('upper')", fmt.Sprintf(replaceFinal, "upper", "SELECT avg(n)::float8 AS n FROM tumble(lower, ts, '80 s') GROUP BY window_start"), "COMMIT")
+	nodetest.Expect(t, p.c, "SELECT min(n), max(n) FROM upper", "1|2")
 	p.s.CheckReplay(t)
 }
 
