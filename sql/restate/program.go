@@ -158,7 +158,7 @@ func (p *Program) noteChanges(event, next row.Row) (hasChanged bool) {
 		} else {
 			was = p.added[column-len(event)]
 		}
-		if p.convert[column] != nil || p.differs(was, next[column]) {
+		if p.convert[column] != nil || p.differs(column, was, next[column]) {
 			p.Changed[column], hasChanged = true, true
 		}
 	}
@@ -168,12 +168,14 @@ func (p *Program) noteChanges(event, next row.Row) (hasChanged bool) {
 	return hasChanged
 }
 
-func (p *Program) differs(a, b row.Value) bool {
+// differs compares two values of a column. A NaN has several encodings, so their texts decide where those differ.
+func (p *Program) differs(column int, a, b row.Value) bool {
 	if a.IsNull() || b.IsNull() {
 		return a.IsNull() != b.IsNull()
 	}
 	p.was, p.is = row.EncodeRow(p.was[:0], row.Row{a}), row.EncodeRow(p.is[:0], row.Row{b})
-	return !bytes.Equal(p.was, p.is)
+	t := p.After.Columns[column].Type
+	return !bytes.Equal(p.was, p.is) && a.StoredText(t) != b.StoredText(t)
 }
 
 // fault returns the error of the statement for an event on which it has failed. err may be nil.

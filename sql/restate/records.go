@@ -64,7 +64,7 @@ func (x *records) fill(ctx context.Context, event row.Row, p *Program) (refusal,
 	isNews := reason != ""
 	for i := 0; i < len(x.Reread) && !isNews; i++ {
 		v := fields[x.Reread[i]]
-		isNews = !ingest.IsAbsent(v) && p.differs(event[x.Reread[i]], v)
+		isNews = !ingest.IsAbsent(v) && p.differs(x.Reread[i], event[x.Reread[i]], v)
 	}
 	if !isNews {
 		return nil, nil

@@ -96,6 +96,15 @@ func TestReprocessingGivesNoEventTheLabelThatHasTakenItsName(t *testing.T) {
 	nodetest.Expect(t, c, "TABLE plain", "archived|{archived}")
 }
 
+func TestReprocessingChangesNoNaN(t *testing.T) {
+	t.Parallel()
+	s, c := start(t)
+	nodetest.Exec(t, c, "CREATE TABLE plain (one real, many real[]) WITH (append_only)")
+	fixture.Send(t, fixture.NewProducer(t, s.Kafka), &kgo.Record{Topic: "plain", Value: []byte(`{"one": "NaN", "many": ["NaN"]}`)})
+	nodetest.Expect(t, c, "SELECT reprocess('plain')->'events'", "0")
+	nodetest.Expect(t, c, "TABLE plain", "NaN|{NaN}")
+}
+
 func TestEarlierReadersGetNoEventsOfAnotherType(t *testing.T) {
 	t.Parallel()
 	s, c := start(t)
