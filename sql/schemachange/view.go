@@ -249,7 +249,17 @@ func (s *Changer) prefersBackfill(rel *catalog.Relation) bool {
 			return false
 		}
 	}
-	if q, err := ViewQuery(rel, snap); err != nil || !optimize.ScansForEachRow(optimize.Optimize(q)) {
+	q, err := ViewQuery(rel, snap)
+	if err != nil {
+		return false
+	}
+	q = optimize.Optimize(q)
+	isQuadratic := optimize.ScansForEachRow(q)
+	plan.EachNode(q, func(n plan.Node) { // The query compares all events of a key, and the view only those within the interval.
+		j, isJoin := n.(*plan.Join)
+		isQuadratic = isQuadratic || isJoin && j.Cond != nil && rel.Final
+	})
+	if !isQuadratic {
 		return false
 	}
 	p, err := CompileView(rel, snap, neverRun)
