@@ -342,6 +342,9 @@ func (c *compiler) distinct(n *plan.Distinct) (*nodeOutput, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.derived.propertiesOf(n).appendOnly() {
+		c.timed.neighbours = append(c.timed.neighbours, func() string { return neighbourhood{keys: plan.Identity(n.Input)}.describe(n.Input) })
+	}
 	return c.multiplicity("distinct", op.Distinct, len(n.Columns()), s)
 }
 

@@ -207,7 +207,7 @@ func (c *compiler) compileFinalWindow(n *plan.Window, w *finalWindow, need map[i
 	if w.following > 0 || w.followingRows > 0 {
 		q.waitsFor = fmt.Sprint("following ", w.following, w.followingRows)
 	}
-	if w.followingRows > 0 {
+	if w.followingRows > 0 || !w.awaitsWholePartition && tellsFirstEvents(n, need) {
 		q.neighbours = q.describeInput
 	}
 	// eventLifetime is how long, in event time, a row can affect other rows. A frame that is unbounded or counted in rows sets no limit to that.

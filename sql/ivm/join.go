@@ -119,9 +119,7 @@ func (c *compiler) join(n *plan.Join, need map[int]bool) (*nodeOutput, error) {
 	if c.derived.waitsForPartners(n) {
 		return c.waitingJoin(n, need)
 	}
-	if n.Kind == plan.Semi && !isTemporalJoin(n) && c.derived.propertiesOf(n).appendOnly() { // An event is emitted with its first partner.
-		c.timed.neighbours = append(c.timed.neighbours, func() string { return describePartners(n) })
-	}
+	c.notePartners(n)
 	// A comparison such as x > (SELECT avg(x) FROM t) becomes a filter over sorted rows.
 	if t := c.derived.comparisonOf(n, need); t != nil {
 		return c.comparison(n, t, need)

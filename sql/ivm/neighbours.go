@@ -9,7 +9,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 )
 
-// When an event of a session, a match, a lead(), EXISTS or an outer join is emitted depends on the events around it, its neighbours. If a replacement
+// In a session, a match, a lead(), a join or a deduplication, the events around one, its neighbours, decide when it is emitted. If a replacement
 // gives it other neighbours, the old query may have emitted what the new one still holds, or hold what the new one counts as emitted. This
 // file describes the neighbours, so that two queries can be compared. Different texts may still mean the same rows.
 
@@ -23,10 +23,48 @@ func (p *Program) MovesOpenRows(old *Program, replacesRoutine bool) bool {
 
 func (p *Program) describeNeighbours() (texts []string) {
 	for _, describe := range p.timed.neighbours {
-		texts = append(texts, describe())
+		if text := describe(); text != "" {
+			texts = append(texts, text)
+		}
 	}
 	slices.Sort(texts)
 	return slices.Compact(texts)
+}
+
+// notePartners notes a join of events that emits a row as soon as it has its partners. The conditions of an inner join do not count, because a
+// row then stands for one event of each side, and comes with the last of them.
+func (c *compiler) notePartners(n *plan.Join) {
+	derived, timed := c.derived, c.timed
+	timed.neighbours = append(timed.neighbours, func() string {
+		joinsEvents := func(n plan.Node) bool {
+			j, isJoin := n.(*plan.Join)
+			return isJoin && !isTemporalJoin(j) && derived.propertiesOf(j).appendOnly()
+		}
+		switch {
+		case !joinsEvents(n) || timed.delaysAllEvents:
+			return ""
+		case n.Kind == plan.Semi:
+			return describePartners(n)
+		}
+		joins := 0
+		visitNodes(n, func(n plan.Node) {
+			if joinsEvents(n) {
+				joins++
+			}
+		})
+		return fmt.Sprint(joins, " joins")
+	})
+}
+
+// tellsFirstEvents reports whether one of the needed columns of a node tells the first events of a partition from the later ones.
+func tellsFirstEvents(n *plan.Window, need map[int]bool) bool {
+	for i, call := range n.Calls {
+		isRank := call.Func == expr.StartsSpan || slices.Contains([]string{"row_number", "rank", "dense_rank"}, call.Func.Name)
+		if isRank && need[len(n.Input.Columns())+i] {
+			return true
+		}
+	}
+	return false
 }
 
 // neighbourhood is what an operator needs to know of a node's rows to decide when it emits them.

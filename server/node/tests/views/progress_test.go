@@ -149,6 +149,7 @@ func TestAReplacementKeepsTheNeighboursOfOpenEvents(t *testing.T) {
 		"SELECT * $more FROM s MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts MEASURES count(*) AS n PATTERN (a b) DEFINE b AS $if)",
 		"SELECT a.ts $more FROM s a LEFT JOIN (SELECT * FROM s WHERE $if) b ON b.k = a.k AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'",
 		"SELECT ts $more FROM s a WHERE EXISTS (SELECT FROM s WHERE $if AND k = a.k AND ts BETWEEN a.ts AND a.ts + interval '9 s')",
+		"SELECT DISTINCT ON (k) ts $more FROM s WHERE $if ORDER BY k, ts",
 		"SELECT a.ts, b.ts AS next $more FROM s a LEFT JOIN LATERAL (SELECT ts FROM s WHERE $if AND k = a.k AND ts > a.ts ORDER BY ts LIMIT 1) b ON true",
 	} {
 		define := func(condition, more string) string {
@@ -158,6 +159,10 @@ func TestAReplacementKeepsTheNeighboursOfOpenEvents(t *testing.T) {
 		nodetest.Refused(t, p.c, define(without, ""), "55000")
 		p.exec(define(always, ", 1 AS more"), strings.Replace(define(without, ", 1 AS more"), "emit", "discard_expired, emit", 1))
 	}
+
+	const pairs, third = "SELECT a.ts FROM s a JOIN s b ON b.ts BETWEEN a.ts AND a.ts + interval '9 s'", " JOIN s c ON c.ts BETWEEN a.ts AND a.ts + interval '9 s'"
+	p.exec(fmt.Sprintf(replaceFinal, "pairs", pairs), fmt.Sprintf(replaceFinal, "pairs", pairs+" WHERE b.k > 0"))
+	nodetest.Refused(t, p.c, fmt.Sprintf(replaceFinal, "pairs", pairs+third), "55000")
 
 	p.exec("CREATE VIEW called AS SELECT * FROM s WHERE counts(ts)")
 	for in, change := range map[string]string{
