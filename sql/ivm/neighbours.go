@@ -195,7 +195,8 @@ func describeMatches(n *plan.Match) string {
 		return textConstant(label)
 	}
 	for _, condition := range n.Define {
-		if text += ";"; condition != nil {
+		text += ";"
+		if condition != nil {
 			text += identify(plan.Substitute(condition, name))
 		}
 	}
