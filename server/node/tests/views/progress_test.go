@@ -274,8 +274,8 @@ func TestAResultThatHasFailedMayBeLost(t *testing.T) {
 func TestAFailedEventOfASelfJoinIsLost(t *testing.T) {
 	p := startPipeline(t, "partitions = 1")
 	define := func(divisor string) {
-		p.exec(fmt.Sprintf(replaceFinal, "paired", "SELECT a.* FROM (SELECT ts, 1 / "+divisor+" AS n FROM s) a "+
-			"LEFT JOIN s b ON b.k = a.n + 5 AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'"))
+		p.exec(fmt.Sprintf(replaceFinal, "paired", "SELECT a.* FROM (SELECT k, ts, 1 / "+divisor+" AS n FROM s) a "+
+			"LEFT JOIN s b ON b.k = a.k + 5 AND b.ts BETWEEN a.ts AND a.ts + interval '9 s'"))
 	}
 	define("k")
 	p.insert(1, 10, 100)
