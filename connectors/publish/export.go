@@ -31,7 +31,7 @@ import (
 // sourceProperty is the name of the log's property that stores iceberg.Source.Database, the id of this database in Iceberg tables.
 const sourceProperty = "iceberg/source"
 
-// CheckExport checks the options of a publication to Iceberg. starts is true if the statement sets that format.
+// CheckExport checks the options of a publication to Iceberg. starts is true if the statement lets it begin to export.
 func (p *Publisher) CheckExport(pub *catalog.Publication, starts bool) error {
 	if starts && p.o.Iceberg.Catalog == "" {
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "format = 'iceberg' needs a catalog").

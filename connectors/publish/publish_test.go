@@ -211,8 +211,7 @@ func TestRights(t *testing.T) {
 }
 
 func TestDumpAndRestore(t *testing.T) {
-	config := node.Config{WebhookHosts: []string{"127.0.0.1:1"}}
-	s := nodetest.StartWith(t, config)
+	s := nodetest.StartWith(t, node.Config{WebhookHosts: []string{"127.0.0.1:1"}})
 	bin, err := testenv.PostgresBin()
 	testenv.Need(t, "PostgreSQL", err)
 	run := func(program, input string, args ...string) string {
@@ -233,7 +232,7 @@ func TestDumpAndRestore(t *testing.T) {
 		"CREATE TABLE z (n bigint)", "CREATE FUNCTION sees(z) RETURNS bool RETURN $1.n = 0", "ALTER MATERIALIZED VIEW v SET (row_security = 'on')",
 		`ALTER TABLE v FORCE ROW LEVEL SECURITY; CREATE POLICY "it's $$" ON v FOR SELECT USING (count IN (SELECT n FROM z WHERE sees(z)) OR current_user = 'a\b')`,
 		"CREATE POLICY narrow ON v AS RESTRICTIVE TO pg_monitor, miracledb USING (count < 5)")
-	restored := nodetest.StartWith(t, config)
+	restored := nodetest.Start(t)
 	dump := run("pg_dump", "", s.DSN())
 	if strings.Contains(dump, "classified") {
 		t.Errorf("the dump has the webhook's path:\n%s", dump)
@@ -244,6 +243,8 @@ func TestDumpAndRestore(t *testing.T) {
 		"SELECT name, o FROM miracledb_publications, unnest(options) o WHERE o !~ '^(enabled|publish)' ORDER BY 1, 2"} {
 		nodetest.Expect(t, restored.Connect(t), query, nodetest.Text(t, s.Connect(t), query))
 	}
+	nodetest.Exec(t, restored.Connect(t), "ALTER PUBLICATION hook SET (enabled = true)")
+	nodetest.Eventually(t, restored.Connect(t), "SELECT error ~ 'not in --webhook-hosts' FROM miracledb_publications WHERE name = 'hook'", "t")
 	nodetest.Refused(t, s.Connect(t), "SECURITY LABEL FOR miracledb ON MATERIALIZED VIEW v IS 'DROP TABLE z'", "22023")
 	nodetest.Refused(t, s.Connect(t), "SECURITY LABEL FOR selinux ON TABLE z IS 'system_u'", "22023")
 	const describe = "\\dRp+\n\\d t\nSELECT * FROM e ORDER BY k;\nSELECT attoptions FROM pg_attribute WHERE attrelid = 'e'::regclass ORDER BY attnum;\n"

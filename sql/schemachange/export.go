@@ -44,7 +44,7 @@ func (d *definer) defineExport(p *catalog.Publication, given map[string]string) 
 		return errs.SQL(codes.InvalidParameterValue, "invalid Iceberg namespace %.300q", p.Options["namespace"]).
 			WithHint("Use up to 63 letters, digits, '_' and '-', and '.' between levels.")
 	}
-	return d.s.db.o.Publisher.CheckExport(p, given["format"] != "")
+	return d.s.db.o.Publisher.CheckExport(p, p.Is("enabled") && given["format"]+given["enabled"] != "")
 }
 
 // icebergName keeps to what all catalogs and engines accept without quotes.

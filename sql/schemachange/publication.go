@@ -21,7 +21,7 @@ import (
 type Publisher interface {
 	// Configure checks the webhook's options in p and moves their secret parts to e. address is the new URL, or "" to keep the old one.
 	Configure(p *catalog.Publication, e *catalog.Endpoint, address string) error
-	// CheckExport checks the options of a publication to Iceberg. starts says that the statement gives it that format.
+	// CheckExport checks the options of a publication to Iceberg. starts says that the statement lets it begin to export.
 	CheckExport(p *catalog.Publication, starts bool) error
 	// Drain waits a limited time until a member, which is one relation of a publication, has sent all that is committed. It reports
 	// whether the member has.
