@@ -40,7 +40,11 @@ func (c *cleaner) shrinkJournal(ctx context.Context) error {
 	// trim keeps as many spare files as the recent writes would fill. It runs after the checkpoint, which turns more files into spares.
 	trim := func() { b.flusher.removeLater(b.journal.Trim(int(recent / file))...) }
 	if isLowLoad {
-		trim() // The spare files are removed first, so that the journal's next file is a new, small one.
+		// The spare files are removed first, so that the journal's next file is a new, small one. A checkpoint under way could add more.
+		if err := b.Checkpoint(ctx); err != nil {
+			return err
+		}
+		trim()
 		b.rollWanted.Store(true)
 	}
 	defer trim()
