@@ -2,6 +2,9 @@ package runner_test
 
 import (
 	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"sync/atomic"
 	"testing"
@@ -102,4 +105,40 @@ func TestViewLagsInItsFirstStepAfterAStart(t *testing.T) {
 	}
 	c := nodetest.StartWith(t, config).Connect(t)
 	nodetest.Eventually(t, c, "SELECT name FROM miracledb_views WHERE lag > '500 ms'", "v")
+}
+
+// After the crash only the journal has the view's rows. They become readable in a step of the replay that no input of the view asks for.
+func TestStatusDuringAReplayHidesNoRows(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE e (n int) WITH (append_only)", "CREATE MATERIALIZED VIEW v AS SELECT n FROM e WHERE n > 0",
+		"CREATE TABLE t (id int PRIMARY KEY)", "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM t")
+	if err := s.Runner.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Exec(t, c, "INSERT INTO e VALUES (1), (2)")
+	for i := range 10 { // Each read ends a tick of the replay.
+		nodetest.Exec(t, c, fmt.Sprintf("INSERT INTO t VALUES (%d)", i), "TABLE total")
+	}
+	if err := s.Views.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	crashed := filepath.Join(t.TempDir(), "crashed")
+	if out, err := exec.Command("cp", "-a", s.Data, crashed).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	// The changes that wait for total fill the buffer, which halts the replay.
+	total, _ := s.Catalog.Current().Lookup("public", "total")
+	held, release := context.WithCancel(t.Context())
+	defer release()
+	s = nodetest.StartWith(t, node.Config{Data: crashed, RecoveryPatience: time.Nanosecond, Spill: node.Spill{Changes: 1, Backlog: 1},
+		BeforeStep: func(_ context.Context, id delta.RelationID) {
+			if id == total.ID {
+				<-held.Done()
+			}
+		}})
+	time.Sleep(200 * time.Millisecond)
+	s.Runner.Status()
+	release()
+	answers(t, s.Connect(t), "SELECT sum(n) FROM v", "3")
 }

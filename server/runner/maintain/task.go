@@ -180,8 +180,7 @@ func (t *step) restore(k *task) error {
 	if err := k.Restore(t.end.saved); err != nil {
 		return err
 	}
-	// Every view must take a step for the next tick too, whether or not that tick changes its inputs.
-	t.Timed = true
+	t.Timed = k.IsTimed()
 	return k.SettleStart(&t.Step)
 }
 

@@ -81,13 +81,12 @@ func (k *Task) reportResult(t *Step) error {
 	if o != k.Latest() {
 		t.Outcome = o
 	}
-	k.hasUnreportedStop = false
-	isReplayed := !k.o.ReplayEnd.Less(t.To)
-	t.Timed = k.IsTimed() || isReplayed
+	k.hasUnreportedStop, k.isRecovering = false, !k.o.ReplayEnd.Less(t.To)
+	t.Timed = k.IsTimed()
 	t.State = k.describeState(o, t.Frame.Moment.Now)
 	// Quiet is how long the scheduler may omit the ticks without rows for the view. It stays 0 in a replay, and for a view that merges the
 	// shards' results (Staged) or reports its event time to other shards.
-	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.exportsEventTime() && !isReplayed {
+	if v := k.v; v.isRunning() && !v.rel.Staged() && !v.exportsEventTime() && !k.isRecovering {
 		t.Quiet = v.program.Quiet(t.Frame.Moment.Now)
 	}
 	if t.Version == nil {
@@ -101,12 +100,15 @@ func (k *Task) reportResult(t *Step) error {
 	return k.addToVersion(t)
 }
 
-// IsTimed reports whether the view must take a step even in ticks that change none of its inputs. A stopped view must do so to report its
-// stop or to be retried. Any other view must if it has yet to be computed, merges the shards' results (Staged), or depends on the time.
+// IsTimed reports whether the view must take a step even in ticks that change none of its inputs. Every view must do so in a replay, and a
+// stopped view to report its stop or to be retried. Any other view must if it has yet to be computed, merges the shards' results (Staged), or
+// depends on the time.
 func (k *Task) IsTimed() bool {
 	switch v := k.v; {
 	case v == nil || k.Fill != nil:
 		return false
+	case k.isRecovering:
+		return true
 	case v.stopCause != nil:
 		return k.hasUnreportedStop || v.isRetryScheduled
 	case v.phase == waiting: // The step in which the joined view recovers wakes it.

@@ -22,7 +22,7 @@ func (o *Env) NewTask(place Place) *Task {
 
 // Open compiles a view that exists when the server starts. The view is empty until Restore. SettleStart must follow each of the two.
 func (k *Task) Open(rel *catalog.Relation, snap *catalog.Snapshot) error {
-	k.v, k.catalog = &view{task: k}, snap
+	k.v, k.catalog, k.isRecovering = &view{task: k}, snap, true
 	if err := k.openStoredRows(rel); err != nil {
 		return err
 	}

@@ -52,6 +52,8 @@ type Task struct {
 	saved savedProgress
 	// hasUnreportedStop says that the view has stopped since its last step.
 	hasUnreportedStop bool
+	// isRecovering is set from Open until the first step after the replay. Any of those steps may be the one that makes the stored rows readable.
+	isRecovering bool
 	// interruption is set if the view has stopped during a shutdown of the server, which aborts every wait for disk space. No step and no
 	// checkpoint may record that as a failure of the view, because its last checkpoint may have the only copy of its state.
 	interruption error
