@@ -21,7 +21,7 @@ import (
 // commit switches all at one Position. A backfill is only a head start: a replay and the other members compute the view at that Position, and
 // so does this node if the backfill was impossible or has failed.
 //
-// A backfill can take long, so the transaction lends the locks of the inputs that it has only redefined. It takes them back afterwards, and
+// A backfill can take long, so the transaction lends the locks of the relations that it has only redefined. It takes them back afterwards, and
 // converts the events that have arrived meanwhile.
 
 // Backfills are those that a transaction has begun. They must be released whether or not it commits.
@@ -172,23 +172,33 @@ func (s *Changer) listDrafts(view *catalog.Relation) map[delta.RelationID]backfi
 }
 
 // findLendable returns the tables and streams whose writers the transaction keeps out although it does not rely on their rows, if a backfill
-// over them may take long.
+// may take long.
 func (s *Changer) findLendable(requests []backfill.Request) (lendable []delta.RelationID) {
 	tx := s.session.Tx()
 	// A publication begins or ends with the rows that its relation has under the lock.
 	if slices.ContainsFunc(s.records(), func(r *catalog.Record) bool { return r.Member != nil }) {
 		return nil
 	}
+	var used []*catalog.Relation
 	for _, request := range requests {
 		committed, isCommitted := s.db.o.Catalog.Current().ByID(request.View.ID)
-		if !request.IsTentative || isCommitted && committed.SameRows(request.View) || !s.isLongWork(request.View) {
-			continue
+		if request.IsTentative && (!isCommitted || !committed.SameRows(request.View)) && s.isLongWork(request.View) {
+			used = append(used, s.snapshot().WithSources(request.View)...)
 		}
-		for _, in := range s.snapshot().WithSources(request.View) {
-			isFree := !slices.Contains(s.reliedOn, in.ID) && !tx.Changed(in.ID) && !tx.Truncated(in.ID)
-			if hasRecords(in) && s.isCommitted(in) && tx.ExcludesWriters(in.ID) && isFree && !slices.Contains(lendable, in.ID) {
-				lendable = append(lendable, in.ID)
-			}
+	}
+	if len(used) == 0 {
+		return nil
+	}
+	// A writer that has got a lent lock and waits for a kept one would be in a deadlock with the commit.
+	for _, r := range s.records() {
+		if rel, ok := s.snapshot().ByID(r.ID); ok {
+			used = append(used, rel)
+		}
+	}
+	for _, in := range used {
+		isFree := !slices.Contains(s.reliedOn, in.ID) && !tx.Changed(in.ID) && !tx.Truncated(in.ID)
+		if hasRecords(in) && s.isCommitted(in) && tx.ExcludesWriters(in.ID) && isFree && !slices.Contains(lendable, in.ID) {
+			lendable = append(lendable, in.ID)
 		}
 	}
 	return lendable

@@ -1,10 +1,14 @@
 package txn
 
 import (
+	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/sql/plan"
+	"github.com/miracledb/miracledb/views/catalog"
 )
 
 // A line is a transaction, what it wants of a resource and what it gets; or that it ends, and who gets theirs by that.
@@ -89,4 +93,32 @@ func ask(locks *lockTable, tx *Tx, mode Mode, res Resource) *waiter {
 		return nil
 	}
 	return w
+}
+
+// Under steady load, a migration that lost this deadlock would never commit.
+func TestBorrowerLosesItsDeadlockWithTheLender(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lent, kept = 1, 2
+		s := New(Options{Catalog: catalog.New()})
+		lender, borrower := s.Begin(ReadCommitted), s.Begin(ReadCommitted)
+		if err := lender.LockTables(t.Context(), []TableLock{{lent, AccessExclusive}, {kept, AccessExclusive}}, 0); err != nil {
+			t.Fatal(err)
+		}
+		reclaim, err := lender.Lend(t.Context(), []delta.RelationID{lent}, 0)
+		if err := errors.Join(err, borrower.LockTable(t.Context(), lent, RowExclusive, 0)); err != nil {
+			t.Fatal(err)
+		}
+		go func() {
+			if err := borrower.LockTable(t.Context(), kept, RowExclusive, 0); !errors.Is(err, errDeadlock) {
+				t.Errorf("the borrower gets %v", err)
+			}
+			borrower.Rollback()
+		}()
+		synctest.Wait()
+		if err := reclaim(t.Context()); err != nil {
+			t.Errorf("the lender gets %v", err)
+		}
+		lender.Rollback()
+		synctest.Wait()
+	})
 }

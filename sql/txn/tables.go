@@ -118,9 +118,11 @@ func (tx *Tx) LockTables(ctx context.Context, locks []TableLock, timeout time.Du
 }
 
 // Lend lowers the transaction's locks of some tables to SHARE UPDATE EXCLUSIVE, so that others read and write them under their committed
-// definitions. The transaction must not have changed their rows, nor rely on them. It must call reclaim before it commits.
+// definitions. The transaction must not have changed their rows, nor rely on them. It must call reclaim before it commits. A borrower
+// that waits for a lock which the transaction has kept is then in a deadlock, and is its victim.
 func (tx *Tx) Lend(ctx context.Context, tables []delta.RelationID, timeout time.Duration) (reclaim func(context.Context) error, _ error) {
 	var lent []TableLock
+	tx.hasLent = true
 	for _, id := range tables {
 		if err := tx.LockTable(ctx, id, ShareUpdateExclusive, timeout); err != nil {
 			return nil, err

@@ -87,6 +87,7 @@ type Tx struct {
 	// yieldsOnDeadlock says that a deadlock ends this transaction's lock wait with errYield, so that it can start over and no other
 	// transaction fails.
 	yieldsOnDeadlock bool
+	hasLent          bool // it has called Lend
 	// producedEvents has the new events of keyed streams when the transaction only serves to admit a producer's append (admitEvents). They
 	// are not in the write buffer, because that append already has their records.
 	producedEvents map[Resource]row.Row

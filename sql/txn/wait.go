@@ -35,6 +35,8 @@ type waiter struct {
 	skipsQueue bool
 	// yieldsOnDeadlock says that a deadlock ends this wait with errYield instead of failing another transaction: see LockTables.
 	yieldsOnDeadlock bool
+	// isSpared makes another transaction the victim of a deadlock that this wait causes.
+	isSpared bool
 }
 
 var (
@@ -88,7 +90,7 @@ func (l *lock) isBlocked(w *waiter) bool {
 
 // enqueue puts w at the end of its lock's queue, and breaks any cycle that this creates in the wait-for graph. A cycle that exists only
 // because of the order of a queue is broken by letting a waiter jump the queue. Any other cycle is a deadlock. Its victim is a waiter that
-// can start over (yieldsOnDeadlock) if there is one, and otherwise w.
+// can start over (yieldsOnDeadlock) if there is one, and otherwise w, unless that is spared.
 func (t *lockTable) enqueue(w *waiter) {
 	w.done, w.since = make(chan struct{}), time.Now()
 	l, p := t.locks.at(w.res), w.tx.party
@@ -110,6 +112,8 @@ func (t *lockTable) enqueue(w *waiter) {
 		victim, err := w, error(errDeadlock)
 		if i := slices.IndexFunc(cycle, func(x *waiter) bool { return x.yieldsOnDeadlock }); i >= 0 {
 			victim, err = cycle[i], errYield
+		} else if w.isSpared {
+			victim = cycle[0] // It waits for w.
 		}
 		t.removeWaiter(victim)
 		victim.err = err
@@ -210,7 +214,7 @@ func (tx *Tx) requestLock(ctx context.Context, res Resource, want modes, timeout
 		s.mu.Unlock()
 		return 0, ErrLocked
 	default:
-		if err := tx.wait(ctx, &waiter{holder: h, res: res, yieldsOnDeadlock: yieldsOnDeadlock}, timeout); err != nil {
+		if err := tx.wait(ctx, &waiter{holder: h, res: res, yieldsOnDeadlock: yieldsOnDeadlock, isSpared: tx.hasLent}, timeout); err != nil {
 			return 0, err
 		}
 	}

@@ -160,3 +160,14 @@ func TestReprocessingLeavesAnUnchangedStreamUnlocked(t *testing.T) {
 	nodetest.Expect(t, p.c, "SELECT DISTINCT backfill_rows FROM miracledb_views WHERE name IN ('totals', 'closed')", "7")
 	p.wantExact(t)
 }
+
+// A writer that has got a lent lock must not wait for another that the migration has kept, which would be a deadlock.
+func TestMigrationLendsTheLocksOfOtherRelationsToo(t *testing.T) {
+	p := startSales(t)
+	nodetest.Exec(t, p.c, "CREATE TABLE refunds (n int) WITH (append_only)", "CREATE TABLE notes (id int PRIMARY KEY)", "INSERT INTO refunds VALUES (1)")
+	const migration = "SELECT remove_events('sales', 'n = 2'); ALTER TABLE refunds ALTER n TYPE bigint USING n * 10; ALTER TABLE notes ADD n int DEFAULT 5"
+	const writes = "('a', 8, '2020-01-01 08:00'); SET lock_timeout = '10s'; INSERT INTO refunds VALUES (2); INSERT INTO notes VALUES (1)"
+	fixture.MustSucceed(t, p.migrateBeside(t, migration, writes, func() {}))
+	nodetest.Expect(t, p.c, "SELECT (SELECT sum(n) FROM refunds), (SELECT n FROM notes), (SELECT sum(n) FROM totals)", "30|5|26")
+	p.wantExact(t)
+}
