@@ -220,6 +220,9 @@ func (r *run) flush(o Operation) error {
 		}
 		return nil
 	})
+	if errors.Is(err, errNotSent) { // An operation in the background has the node.
+		return nil
+	}
 	return r.judge("a flush", err)
 }
 

@@ -40,6 +40,10 @@ func (r *run) restate(o Operation) error {
 	rows := fmt.Sprintf(" SELECT %s * 10 + i, i %% 3, i FROM generate_series(0, 6) i", r.source.next())
 	appends := []string{"INSERT INTO @.expected" + rows, "INSERT INTO @.plain" + rows, "INSERT INTO @.keyed" + rows}
 	r.hasRestated = true
+	// An append between the UPDATE and the changes of the streams would be converted in the streams alone, as it would in PostgreSQL.
+	if err := r.joinBackground(); err != nil {
+		return err
+	}
 	for _, statements := range [][]string{restatedObjects, appends} {
 		sql := inRestatedSchema(statements...)
 		if _, err := r.client.query(r.leader(), sql); err != nil {
