@@ -6,6 +6,7 @@ import (
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
+	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/sql/expr"
 	"github.com/miracledb/miracledb/sql/plan"
@@ -123,24 +124,28 @@ func (d *definer) alterInPlace(ctx context.Context, st *plan.Alter, old, next *c
 	return d.moveRejected(old, next)
 }
 
-// freezeChecked holds back the writers of the tables whose rows ALTER TABLE checks for a new constraint. VALIDATE CONSTRAINT needs none of
-// that, because its constraint holds for new rows already.
+// freezeChecked holds back the writers of the tables whose rows ALTER TABLE checks for a new constraint. VALIDATE CONSTRAINT needs no further
+// lock: its constraint holds for new rows already, or is this transaction's, whose locks must then stay.
 func (d *definer) freezeChecked(st *plan.Alter, old, next *catalog.Relation) error {
 	checks := len(st.CheckNotNull) + len(st.CheckDomains) + len(st.CheckUnique) + len(st.CheckRows) + len(st.CheckReferences)
 	if checks == 0 {
 		return nil
 	}
-	if onlyValidates := writesAlike(old, st.New) && !st.Rewrites(); onlyValidates {
-		return nil
-	}
+	var checked []delta.RelationID
 	for _, i := range st.CheckReferences {
 		if parent := next.ForeignKeys[i].Table; parent != 0 {
-			if err := d.freeze(parent); err != nil {
-				return err
-			}
+			checked = append(checked, parent)
 		}
 	}
-	return d.freeze(old.ID)
+	onlyValidates := writesAlike(old, st.New) && !st.Rewrites()
+	for _, id := range append(checked, old.ID) {
+		if onlyValidates {
+			d.s.RelyOn(id)
+		} else if err := d.freeze(id); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // moveRejected makes the relation t__rejected follow the new name, schema or id of its table t.

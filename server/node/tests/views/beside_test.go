@@ -114,7 +114,8 @@ func TestEventThatArrivesBesideAMigrationCanFailIt(t *testing.T) {
 }
 
 func TestMigrationKeepsALockOnWhichItRelies(t *testing.T) {
-	for _, reliance := range []string{"SELECT count(*) FROM sales", "LOCK sales", "ALTER TABLE sales ADD CHECK (n <> 7)"} {
+	for _, reliance := range []string{"SELECT count(*) FROM sales", "LOCK sales", "ALTER TABLE sales ADD CHECK (n <> 7)",
+		"ALTER TABLE sales ADD CONSTRAINT c CHECK (n <> 7) NOT VALID; ALTER TABLE sales VALIDATE CONSTRAINT c"} {
 		p := startSales(t)
 		migrator, writer := p.Connect(t), p.Connect(t)
 		nodetest.Exec(t, migrator, "BEGIN", "SELECT remove_events('sales', 'n > 5')", reliance)
@@ -170,4 +171,22 @@ func TestMigrationLendsTheLocksOfOtherRelationsToo(t *testing.T) {
 	fixture.MustSucceed(t, p.migrateBeside(t, migration, writes, func() {}))
 	nodetest.Expect(t, p.c, "SELECT (SELECT sum(n) FROM refunds), (SELECT n FROM notes), (SELECT sum(n) FROM totals)", "30|5|26")
 	p.wantExact(t)
+}
+
+func TestMigrationKeepsTheLockOfAValidatedParent(t *testing.T) {
+	p := startSales(t)
+	nodetest.Exec(t, p.c, "CREATE TABLE staff (id int PRIMARY KEY, shop text)", "INSERT INTO staff VALUES (1, 'a')")
+	migrator, writer := p.Connect(t), p.Connect(t)
+	nodetest.Exec(t, migrator, "BEGIN", "SELECT remove_events('sales', 'n > 5')", "ALTER TABLE staff ADD CONSTRAINT f FOREIGN KEY (shop) REFERENCES shops NOT VALID",
+		"ALTER TABLE staff VALIDATE CONSTRAINT f")
+	deleted := make(chan error)
+	go func() {
+		_, err := writer.Exec(context.Background(), "DELETE FROM shops")
+		deleted <- err
+	}()
+	nodetest.Eventually(t, p.c, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+	nodetest.Exec(t, migrator, "COMMIT")
+	if got := fixture.StateOfError(<-deleted); got != "23503" {
+		t.Errorf("the deletion of a parent ends with %q", got)
+	}
 }
