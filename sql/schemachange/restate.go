@@ -120,6 +120,12 @@ var errFound = errors.New("an event changes")
 // committed with next, which it need not if no event changes.
 func (d *definer) restate(old, next *catalog.Relation, r *catalog.Restatement) (p *restate.Program, isNeeded bool, err error) {
 	s := d.s
+	// The search below sees only stored events. The transaction's own have no records to read again, but any other change may concern them.
+	if r.Remove != "" || len(r.Generate) > 0 {
+		if err := s.refuseOwnEvents(old); err != nil {
+			return nil, false, err
+		}
+	}
 	next.Mapping = s.db.chooseMapping()
 	r.Token, r.Before, r.After, r.Enums = rand.Uint64()|1, old, next, s.snapshot().Enums()
 	if len(r.Reread) > 0 {
