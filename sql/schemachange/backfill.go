@@ -195,8 +195,12 @@ func (s *Changer) findLendable(requests []backfill.Request) (lendable []delta.Re
 			used = append(used, rel)
 		}
 	}
+	hasRewrittenParent := func(fk catalog.ForeignKey) bool {
+		parent, ok := s.snapshot().ByID(fk.Table)
+		return ok && !s.isCommitted(parent)
+	}
 	for _, in := range used {
-		isFree := !slices.Contains(s.reliedOn, in.ID) && !tx.Changed(in.ID) && !tx.Truncated(in.ID)
+		isFree := !slices.Contains(s.reliedOn, in.ID) && !tx.Changed(in.ID) && !tx.Truncated(in.ID) && !slices.ContainsFunc(in.ForeignKeys, hasRewrittenParent)
 		if hasRecords(in) && s.isCommitted(in) && tx.ExcludesWriters(in.ID) && isFree && !slices.Contains(lendable, in.ID) {
 			lendable = append(lendable, in.ID)
 		}

@@ -55,6 +55,20 @@ func (p salesPipeline) migrateBeside(t *testing.T, migration, events string, mea
 	return <-committed
 }
 
+// writeAtCommit commits a migration while a write waits for one of its locks, and returns the write's error.
+func (p salesPipeline) writeAtCommit(t *testing.T, migration, write string) error {
+	migrator, writer := p.Connect(t), p.Connect(t)
+	nodetest.Exec(t, migrator, "BEGIN", migration)
+	written := make(chan error, 1)
+	go func() {
+		_, err := writer.Exec(context.Background(), write)
+		written <- err
+	}()
+	nodetest.Eventually(t, p.c, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
+	nodetest.Exec(t, migrator, "COMMIT")
+	return <-written
+}
+
 // wantExact also checks that a replay, which computes each view at its definition, gives the rows of the backfills.
 func (p salesPipeline) wantExact(t *testing.T) {
 	nodetest.Expect(t, p.c, "SELECT name FROM miracledb_views WHERE state = 'live' AND verify_view(name::regclass) ORDER BY 1", salesViews)
@@ -117,16 +131,7 @@ func TestMigrationKeepsALockOnWhichItRelies(t *testing.T) {
 	for _, reliance := range []string{"SELECT count(*) FROM sales", "LOCK sales", "ALTER TABLE sales ADD CHECK (n <> 7)",
 		"ALTER TABLE sales ADD CONSTRAINT c CHECK (n <> 7) NOT VALID; ALTER TABLE sales VALIDATE CONSTRAINT c"} {
 		p := startSales(t)
-		migrator, writer := p.Connect(t), p.Connect(t)
-		nodetest.Exec(t, migrator, "BEGIN", "SELECT remove_events('sales', 'n > 5')", reliance)
-		appended := make(chan error)
-		go func() {
-			_, err := writer.Exec(context.Background(), "INSERT INTO sales VALUES ('a', 8, '2020-01-01 08:00')")
-			appended <- err
-		}()
-		nodetest.Eventually(t, p.c, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
-		nodetest.Exec(t, migrator, "COMMIT")
-		fixture.MustSucceed(t, <-appended)
+		fixture.MustSucceed(t, p.writeAtCommit(t, "SELECT remove_events('sales', 'n > 5'); "+reliance, "INSERT INTO sales VALUES ('a', 8, '2020-01-01 08:00')"))
 		nodetest.Expect(t, p.c, "SELECT max(n) FROM sales", "8")
 		p.wantExact(t)
 	}
@@ -176,17 +181,18 @@ func TestMigrationLendsTheLocksOfOtherRelationsToo(t *testing.T) {
 func TestMigrationKeepsTheLockOfAValidatedParent(t *testing.T) {
 	p := startSales(t)
 	nodetest.Exec(t, p.c, "CREATE TABLE staff (id int PRIMARY KEY, shop text)", "INSERT INTO staff VALUES (1, 'a')")
-	migrator, writer := p.Connect(t), p.Connect(t)
-	nodetest.Exec(t, migrator, "BEGIN", "SELECT remove_events('sales', 'n > 5')", "ALTER TABLE staff ADD CONSTRAINT f FOREIGN KEY (shop) REFERENCES shops NOT VALID",
-		"ALTER TABLE staff VALIDATE CONSTRAINT f")
-	deleted := make(chan error)
-	go func() {
-		_, err := writer.Exec(context.Background(), "DELETE FROM shops")
-		deleted <- err
-	}()
-	nodetest.Eventually(t, p.c, "SELECT count(*) FROM pg_locks WHERE NOT granted", "1")
-	nodetest.Exec(t, migrator, "COMMIT")
-	if got := fixture.StateOfError(<-deleted); got != "23503" {
+	const migration = `SELECT remove_events('sales', 'n > 5');
+		ALTER TABLE staff ADD CONSTRAINT f FOREIGN KEY (shop) REFERENCES shops NOT VALID; ALTER TABLE staff VALIDATE CONSTRAINT f`
+	if got := fixture.StateOfError(p.writeAtCommit(t, migration, "DELETE FROM shops")); got != "23503" {
 		t.Errorf("the deletion of a parent ends with %q", got)
+	}
+}
+
+// A write of the child would wait for its parent's lock, in a deadlock with the commit.
+func TestMigrationKeepsTheLockOfARewrittenTablesChild(t *testing.T) {
+	p := startSales(t)
+	nodetest.Exec(t, p.c, "CREATE TABLE staff (id int PRIMARY KEY)", "INSERT INTO staff VALUES (1)", "CREATE TABLE shifts (staff int REFERENCES staff)")
+	if err := p.writeAtCommit(t, "SELECT remove_events('sales', 'n > 5'); ALTER TABLE staff ALTER id TYPE bigint", "INSERT INTO shifts VALUES (1)"); err != nil {
+		t.Error(err)
 	}
 }
