@@ -3,8 +3,8 @@ package journal
 import (
 	"cmp"
 	"fmt"
-	"sync"
 
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -15,7 +15,7 @@ import (
 
 // releasedFiles holds the files that no recovery needs any more, oldest first.
 type releasedFiles struct {
-	sync.Mutex
+	iolock.Mutex
 	first  uint64 // the oldest file that recovery needs
 	spares []uint64
 }
