@@ -139,8 +139,7 @@ func (b *Batch) ingest() error {
 // writeSorted writes the batch's spilled writes, its range deletions and the index entries from Loader.SetIndex to sstables, merged in key
 // order. It relies on the batch having written no key inside a range that it deletes.
 func (b *Batch) writeSorted(w *sstableWriter) error {
-	slices.SortFunc(b.deletedRanges, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
-	ranges := b.deletedRanges
+	ranges := mergeOverlapping(b.deletedRanges)
 	written, done := b.spilled.Cursor(nil)
 	defer done()
 	// If both cursors have a key, the first one wins. Each range deletion is written just before the first key that follows its start.
@@ -156,6 +155,19 @@ func (b *Batch) writeSorted(w *sstableWriter) error {
 		err = w.deleteRange(ranges[0])
 	}
 	return err
+}
+
+// mergeOverlapping returns disjoint spans with the same keys, in order. The range deletions of an sstable must not overlap.
+func mergeOverlapping(spans []span) (merged []span) {
+	slices.SortFunc(spans, func(x, y span) int { return slices.Compare(x.lo, y.lo) })
+	for _, next := range spans {
+		if last := len(merged) - 1; last < 0 || slices.Compare(merged[last].hi, next.lo) <= 0 {
+			merged = append(merged, next)
+		} else if slices.Compare(merged[last].hi, next.hi) < 0 {
+			merged[last].hi = next.hi
+		}
+	}
+	return merged
 }
 
 // Fullness returns the batch's size as a fraction of the largest size that is cheap to commit. At 1 or more, the batch either spills to disk,
