@@ -33,16 +33,36 @@ type Committed struct {
 	Codec func() (*Codec, error)
 	// published is the result of Codec for the batches that are being read, or nil.
 	published *Codec
-	// fullDecoder reads every column from the JSON. partialDecoder leaves out headerColumns, such as enums, whose exact values are in valuesHeader.
-	fullDecoder, partialDecoder *jsonrow.Decoder
-	key                         *jsonrow.KeyDecoder
-	headerColumns               []int
-	header                      row.Row // scratch
-	it                          record.Iterator
+	// full reads every column from the JSON. withHeader leaves out the header columns, and withEnums only those of them that are no composite
+	// values, as in the records of 0.20270105.
+	full, withHeader, withEnums valueDecoder
+	// composites are the header columns that withEnums reads from the JSON.
+	composites []int
+	key        *jsonrow.KeyDecoder
+	header     row.Row // scratch
+	it         record.Iterator
 	// placement checks the partition of the raw records that a transaction may write to a sharded stream beside its rows.
 	placement placement
 	metadata  *Metadata
 	system    *systemColumns
+}
+
+// valueDecoder reads a record's JSON, in which it accepts anything for the columns carried, such as a label that has been renamed.
+type valueDecoder struct {
+	*jsonrow.Decoder
+	carried []int
+}
+
+// carrying returns a decoder that leaves some columns to valuesHeader.
+func (d valueDecoder) carrying(columns []int, opts jsonrow.Options) valueDecoder {
+	if slices.Equal(columns, d.carried) {
+		return d
+	}
+	beside := &row.Schema{Columns: slices.Clone(d.Schema().Columns)}
+	for _, i := range columns {
+		beside.Columns[i].Type = row.T(row.JSON)
+	}
+	return valueDecoder{jsonrow.NewVerbatimDecoder(beside, opts), columns}
 }
 
 // NewCommitted compiles the reader of one version of a relation.
@@ -56,16 +76,19 @@ func NewCommitted(rel *catalog.Relation) *Committed {
 			opts.Defaults[i], opts.HasDefault[i] = v, true
 		}
 	}
-	c := &Committed{Relation: rel, fullDecoder: jsonrow.NewVerbatimDecoder(text, opts), headerColumns: headerColumnsOf(text), placement: placementOf(rel),
+	c := &Committed{Relation: rel, full: valueDecoder{Decoder: jsonrow.NewVerbatimDecoder(text, opts)}, placement: placementOf(rel),
 		metadata: MetadataOf(rel), system: systemColumnsOf(rel)}
-	if len(c.headerColumns) > 0 {
-		// partialDecoder reads the header columns as json, so that it accepts any value there, such as a label that has been renamed.
-		beside := &row.Schema{Columns: slices.Clone(text.Columns)}
-		for _, i := range c.headerColumns {
-			beside.Columns[i].Type = row.T(row.JSON)
+	var enums []int
+	headerColumns := headerColumnsOf(text)
+	for _, i := range headerColumns {
+		if text.Columns[i].Type.EnumOID() != 0 {
+			enums = append(enums, i)
+		} else {
+			c.composites = append(c.composites, i)
 		}
-		c.partialDecoder = jsonrow.NewVerbatimDecoder(beside, opts)
 	}
+	c.withEnums = c.full.carrying(enums, opts)
+	c.withHeader = c.withEnums.carrying(headerColumns, opts)
 	if rel.Keyed() {
 		c.key = jsonrow.NewKeyDecoder(text, legacyText)
 	}
@@ -207,12 +230,12 @@ func (c *Committed) decodeValuesHeader(r record.Record) (_ row.Row, err error) {
 
 // decodeValue decodes a record's JSON. carried is the decoded valuesHeader, or nil. Its values replace those of the header columns.
 func (c *Committed) decodeValue(r record.Record, carried row.Row) (row.Row, error) {
-	if c.partialDecoder == nil {
-		carried = nil
-	}
-	decoder := c.fullDecoder
+	decoder := c.full
 	if carried != nil {
-		decoder = c.partialDecoder
+		decoder = c.withEnums
+		if slices.ContainsFunc(c.composites, func(i int) bool { return !carried[i].IsNull() }) {
+			decoder = c.withHeader
+		}
 	}
 	into, err := decoder.Decode(r.Value)
 	if err != nil {
@@ -223,13 +246,11 @@ func (c *Committed) decodeValue(r record.Record, carried row.Row) (row.Row, erro
 	}
 	for _, h := range r.Headers {
 		if string(h.Key) == jsonNullHeader {
-			setJSONNull(c.fullDecoder.Schema(), into, string(h.Value))
+			setJSONNull(c.full.Schema(), into, string(h.Value))
 		}
 	}
-	if carried != nil {
-		for _, i := range c.headerColumns {
-			into[i] = carried[i]
-		}
+	for _, i := range decoder.carried {
+		into[i] = carried[i]
 	}
 	return into, nil
 }

@@ -28,12 +28,7 @@ const (
 
 // needsValuesHeader reports whether values of a type must also be written to valuesHeader, because their text is ambiguous. An enum's label can name
 // another value by the time that its record is read.
-func needsValuesHeader(t row.Type) bool {
-	if e := t.Element(); e.OID != 0 {
-		t = e
-	}
-	return row.IsEnum(t.OID)
-}
+func needsValuesHeader(t row.Type) bool { return t.AppendEnums(nil) != nil }
 
 func headerColumnsOf(s *row.Schema) (columns []int) {
 	for i := range s.Columns {
