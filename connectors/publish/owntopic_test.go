@@ -33,3 +33,11 @@ func TestATablesOwnTopicAddsUp(t *testing.T) {
 		nodetest.Expect(t, c, named("SELECT count(*) FROM @__rejected"), "0")
 	}
 }
+
+// The tombstones of the former keys are for a topic that the commit deletes.
+func TestATableIsDroppedAfterItsKeysHaveChanged(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1), (2)",
+		"ALTER TABLE t ALTER id TYPE bigint USING id + 100; DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	nodetest.Expect(t, c, "TABLE t", "1")
+}

@@ -29,6 +29,8 @@ type Encoder struct {
 	Codec record.Codec
 	// Rewritten has the relations whose rows were all copied by ALTER TABLE. Their records get rewrittenHeader.
 	Rewritten map[delta.RelationID]bool
+	// DeletedTopics has the ids of the topics that the transaction deletes. Their raw records are left out, as a dropped table's rows are.
+	DeletedTopics []string
 	// EventsInOrder begins a new batch whenever a keyed stream's next event goes to another partition. The batches of an append take effect
 	// one after the other, so every reader then gets the events in the order of writing. An Encoder with this option must be read with
 	// Finish, not with Take.

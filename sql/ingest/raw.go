@@ -69,5 +69,8 @@ func (e *Encoder) addRaw(r row.Row) (index int32, err error) {
 		headers = append(headers, record.Header{Key: nullableBytes(list[0]), Value: nullableBytes(list[1])})
 	}
 	p := log.Partition{Topic: log.TopicID([]byte(r[rawTopic].Str())), Index: int32(r[rawPartition].Int())}
+	if len(e.DeletedTopics) > 0 && slices.Contains(e.DeletedTopics, p.Topic.String()) {
+		return 0, nil
+	}
 	return e.addAt(r[rawTimestamp].Int(), p, nullableBytes(r[rawKey]), nullableBytes(r[rawValue]), headers...)
 }

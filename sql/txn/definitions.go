@@ -28,6 +28,15 @@ func (tx *Tx) Define(rs ...*catalog.Record) error {
 	return nil
 }
 
+func (tx *Tx) listDeletedTopics() (ids []string) {
+	for _, r := range tx.catalogRecords {
+		if r.Topic != nil && r.Topic.Dropped {
+			ids = append(ids, r.Topic.ID)
+		}
+	}
+	return ids
+}
+
 // stampBuckets is the length of the arrays in stamps, which are indexed by the hash of a lock's name. A collision is harmless: it only
 // causes a statement to be planned again.
 const stampBuckets = 4096

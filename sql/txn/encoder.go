@@ -150,7 +150,7 @@ func (e *encoder) start(finishing bool) (err error) {
 	}
 	// The map tx.rewritten is shared only during the commit. Until then, statements may change it while the piece is encoded.
 	if finishing {
-		p.records.Rewritten = e.tx.rewritten
+		p.records.Rewritten, p.records.DeletedTopics = e.tx.rewritten, e.tx.listDeletedTopics()
 	}
 	e.running = append(e.running, p)
 	if finishing && e.next == e.tx.Count() {
