@@ -261,6 +261,9 @@ func (m *migration) commit(o Operation) error {
 		}
 	}
 	d := &definition{sql: o.String(), refusals: migrationRefusals, effect: m.applyTo, done: make(chan struct{})}
+	if m.sending != nil { // Its events may be the first that a conversion changes.
+		d.refusals = append(slices.Clip(d.refusals), "40001")
+	}
 	go func() {
 		defer close(d.done)
 		defer m.session.close()
