@@ -337,6 +337,10 @@ func (x *alteration) converted(i int, t row.Type, using *pg.Node) (expr.Expr, er
 	to := catalog.Column{Name: old.Name, Type: t}
 	var e expr.Expr = &expr.Column{Index: i, Typ: old.Type, Name: old.Name}
 	if using != nil {
+		if old.Generated != "" {
+			return nil, errs.SQL(codes.InvalidColumnDefinition, "cannot specify USING when altering type of generated column").
+				WithDetail("Column %q is a generated column.", old.Name)
+		}
 		var err error
 		if e, err = x.a.Expression(using, x.out.Old, bind.UsingExpr); err != nil {
 			return nil, err
