@@ -206,6 +206,30 @@ func TestEventsThatCannotBeTakenBackMayBeAddedTo(t *testing.T) {
 	}
 }
 
+// The publication would not recognize the records of the earlier form, and send their rows again.
+func TestEventsAreNotAddedToATopicWithRecordsOfTwoForms(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	for i, test := range []struct{ before, members, after, state string }{
+		{"", "v#", "ALTER MATERIALIZED VIEW v# RENAME COLUMN k TO j", "2BP01"},
+		{"ALTER MATERIALIZED VIEW v# RENAME COLUMN k TO j", "v# (n)", "ALTER PUBLICATION p# SET TABLE v#", "2BP01"},
+		{"ALTER MATERIALIZED VIEW v# RENAME COLUMN k TO j", "v#", "ALTER PUBLICATION p# SET (key = 'n', publish = 'insert')", "2BP01"},
+		{"ALTER MATERIALIZED VIEW v# RENAME COLUMN k TO j", "v#", "", ""},
+	} {
+		own := strings.NewReplacer("#", fmt.Sprint(i)).Replace
+		nodetest.Exec(t, c, own("CREATE TABLE e# (n int, k int) WITH (append_only); CREATE MATERIALIZED VIEW v# AS SELECT n, k FROM e# WHERE n > 1"), own(test.before),
+			own("CREATE PUBLICATION p# FOR TABLE "+test.members+" WITH (topic = 'out#')"), own("INSERT INTO e# VALUES (1, 1), (2, 2)"))
+		settle(t, c)
+		nodetest.Exec(t, c, own(test.after))
+		gain := own("CREATE OR REPLACE MATERIALIZED VIEW v# AS SELECT n, k AS j FROM e#")
+		if test.state != "" {
+			nodetest.Refused(t, c, gain, test.state)
+			continue
+		}
+		nodetest.Exec(t, c, gain)
+		nodetest.Eventually(t, c, own("SELECT _value::json->'n' FROM out# ORDER BY _offset"), "2\n1")
+	}
+}
+
 func TestTopicsAndTagsFollowNames(t *testing.T) {
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE a (id int PRIMARY KEY, v text); INSERT INTO a VALUES (1, 'a'), (2, 'a')", "CREATE TABLE b (id int PRIMARY KEY, v text); INSERT INTO b VALUES (2, 'b'), (3, 'b')",

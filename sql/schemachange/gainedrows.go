@@ -38,12 +38,19 @@ func (d *definer) checkOnlyGains(former *catalog.Member, is *Records, canCompare
 		return nil
 	}
 	was, err := planUnchecked(committed, committed.PublicationByID(former.Publication), former)
-	if err == nil && canCompare && d.findsSentRows(was, is) {
+	if err == nil && canCompare && d.hasOneForm(former) && d.findsSentRows(was, is) {
 		if hasAll, err := d.hasAllRows(is.Source, old); hasAll || err != nil {
 			return err
 		}
 	}
 	return cannotCorrect(d.s.snapshot(), is.Member, is.Source).WithHint("%s %s", adviceToRepublish, adviceToKeepSent)
+}
+
+// hasOneForm reports whether all records that a member and its predecessors have sent are known to have the same fields and keys. The age
+// of a predecessor is not known.
+func (d *definer) hasOneForm(m *catalog.Member) bool {
+	changed, isFirst := d.s.db.o.Catalog.Reformed(m), m.Copy && !m.Reconciles
+	return changed.IsZero() || isFirst && !m.Since.Less(changed)
 }
 
 // findsSentRows reports whether a member with the plan is will know the records that one with the plan was has sent, and send no row that

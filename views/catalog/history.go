@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 
@@ -15,7 +16,7 @@ import (
 type history struct {
 	// taken is when each name was last given to a relation, and vacated is when it last stopped naming one.
 	taken, vacated map[qualifiedName]log.Position
-	// reshaped is when a relation's columns, a plain view's query or the name of an enum's label last changed.
+	// reshaped is when a relation's columns, a plain view's query, the name of an enum's label or the form of a publication's records last changed.
 	reshaped map[delta.RelationID]log.Position
 	// retyped is when the name of a type last came to mean other values in a cast: the type has taken the name of another one, or its labels
 	// or fields have changed.
@@ -78,6 +79,7 @@ func (c *Catalog) WidthFor(id delta.RelationID, view *Relation) int {
 // note updates the history for the record of the object id, which has turned the snapshot old into s.
 func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	h.noteType(old.types[id], s.types[id], at)
+	h.notePublication(old.publications[id], s.publications[id], at)
 	before, after := old.byID.at(id), s.byID.at(id)
 	h.noteWidths(s, before, after)
 	isCreatedOrDropped := before == nil || after == nil
@@ -119,6 +121,18 @@ func (r *Relation) widthWithSystemColumns(width int) int {
 		width++
 	}
 	return width
+}
+
+// notePublication is note for a publication. was is nil if the record creates it, and is if the record drops it.
+func (h *history) notePublication(was, is *Publication, at log.Position) {
+	isChanged := func(option string) bool { return was.Options[option] != is.Options[option] }
+	switch {
+	case was == nil:
+	case is == nil:
+		delete(h.reshaped, was.ID)
+	case slices.ContainsFunc(RecordOptions, isChanged) || !maps.EqualFunc(was.Selections, is.Selections, func(a, b *Selection) bool { return reflect.DeepEqual(a, b) }):
+		h.reshaped[is.ID] = at
+	}
 }
 
 // noteType is note for a type. The old definition, was, is nil if the record creates the type. The new definition, is, is nil if the record
@@ -187,6 +201,13 @@ func (c *Catalog) Created(r *Relation) log.Position {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.mu.history.created[r.ID]
+}
+
+// Reformed is the last Position from which the records of a member's relation have other fields or keys, or zero.
+func (c *Catalog) Reformed(m *Member) log.Position {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maxPosition(c.mu.history.reshaped[m.Relation], c.mu.history.reshaped[m.Publication])
 }
 
 // IsOnlyErased reports whether an append-only view existed at a Position, and nothing but erasures has had it computed again since.
