@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow/go/v17/arrow"
-	"github.com/apache/arrow/go/v17/arrow/array"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
@@ -19,7 +17,6 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/write"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/columnar"
 )
 
 // Env is where a Program finds and decodes the records of events.
@@ -117,6 +114,11 @@ func (p *Program) Removes(event row.Row) (bool, error) {
 // Restate returns an event that stays under the new definition. The result is valid until the next call. Records are read fastest in the
 // order of their offsets.
 func (p *Program) Restate(ctx context.Context, event row.Row) (row.Row, error) {
+	return p.restate(ctx, event, nil, 0)
+}
+
+// restate is Restate for the event at index i of a result of decodeAll, which may be nil.
+func (p *Program) restate(ctx context.Context, event row.Row, decoded []arrow.Array, i int) (row.Row, error) {
 	next := append(append(p.next[:0], event...), p.added...)
 	p.next = next
 	var failure error
@@ -131,7 +133,11 @@ func (p *Program) Restate(ctx context.Context, event row.Row) (row.Row, error) {
 		set(column, v, err)
 	}
 	if p.records != nil {
-		refusal, err := p.records.fill(ctx, next, p)
+		var fields row.Row
+		if decoded != nil {
+			fields = p.records.peekFields(decoded, i, next, p)
+		}
+		refusal, err := p.records.fill(ctx, next, fields, p)
 		if err != nil {
 			return nil, err
 		}
@@ -173,6 +179,9 @@ func (p *Program) differs(column int, a, b row.Value) bool {
 	if a.IsNull() || b.IsNull() {
 		return a.IsNull() != b.IsNull()
 	}
+	if row.Identical(a, b) {
+		return false
+	}
 	p.was, p.is = row.EncodeRow(p.was[:0], row.Row{a}), row.EncodeRow(p.is[:0], row.Row{b})
 	t := p.After.Columns[column].Type
 	return !bytes.Equal(p.was, p.is) && a.StoredText(t) != b.StoredText(t)
@@ -202,53 +211,4 @@ func placeOf(event row.Row, p, o int) (partition int32, offset int64, ok bool) {
 		return 0, 0, false
 	}
 	return int32(event[p].Int()), event[o].Int(), true
-}
-
-// Conversion returns the Program for the column store. It builds only the columns that may change.
-func (p *Program) Conversion() columnar.Conversion {
-	after := p.After.RowSchema()
-	built := slices.Clone(p.columns)
-	for i := len(p.Before.Columns); i < len(after.Columns); i++ {
-		if !slices.Contains(built, i) {
-			built = append(built, i)
-		}
-	}
-	part := &row.Schema{}
-	for _, column := range built {
-		part.Columns = append(part.Columns, after.Columns[column])
-	}
-	to := row.ArrowSchema(after)
-	if p.Remove == catalog.AllEvents {
-		return columnar.Conversion{To: to}
-	}
-	event, values := make(row.Row, len(p.Before.Columns)), make(row.Row, len(built))
-	convert := func(ctx context.Context, rec arrow.Record) (arrow.Record, *roaring.Bitmap, error) {
-		removed, b := roaring.New(), row.NewBuilder(nil, part)
-		defer b.Release()
-		for i := range int(rec.NumRows()) {
-			for c := range event {
-				event[c] = row.PeekArrow(rec.Column(c), i, p.Before.Columns[c].Type)
-			}
-			if isRemoved, err := p.Removes(event); err != nil {
-				return nil, nil, err
-			} else if isRemoved {
-				removed.AddInt(i)
-			}
-			next, err := p.Restate(ctx, event)
-			if err != nil {
-				return nil, nil, err
-			}
-			for n, column := range built {
-				values[n] = next[column]
-			}
-			b.AppendRow(values)
-		}
-		columns := make([]arrow.Array, len(after.Columns))
-		copy(columns, rec.Columns())
-		for n, column := range b.NewRecord().Columns() {
-			columns[built[n]] = column
-		}
-		return array.NewRecord(to, columns, rec.NumRows()), removed, nil
-	}
-	return columnar.Conversion{From: row.ArrowSchema(p.Before.RowSchema()), To: to, Convert: convert}
 }

@@ -21,6 +21,10 @@ type records struct {
 	// wanted decodes the columns Reread. none decodes no column, and so tells whether a record is readable at all.
 	wanted, none ingest.Rereader
 	cursors      map[int32]*cursor
+	// whole decodes all columns, into batch. fields is the result of peekFields.
+	whole  *ingest.Codec
+	batch  decodedBatch
+	fields row.Row
 	// partition, offset and position are the numbers of the system columns.
 	partition, offset, position int
 	// isSQL says whether SQL has written the append with the sequence asked.
@@ -34,6 +38,10 @@ func newRecords(env Env, r *catalog.Restatement) (_ *records, err error) {
 	if x.wanted, err = ingest.NewRereader(r.After, r.Reread, env.Codec); err != nil {
 		return nil, err
 	}
+	if x.whole, err = env.Codec(r.After); err != nil {
+		return nil, err
+	}
+	x.fields = make(row.Row, len(r.After.Columns))
 	x.none, err = ingest.NewRereader(r.After, nil, env.Codec)
 	return x, err
 }
@@ -43,23 +51,31 @@ func CanFindRecords(stream *catalog.Relation) bool {
 	return min(stream.SystemColumn(catalog.SystemPartition), stream.SystemColumn(catalog.SystemOffset), stream.SystemColumn(catalog.SystemPosition)) >= 0
 }
 
-// fill sets the columns of an event for which its record has a field. refusal says why that cannot be done, and err is a failure of the log.
-func (x *records) fill(ctx context.Context, event row.Row, p *Program) (refusal, err error) {
+// hasRecord reports whether a record was in the topic when the Restatement was defined.
+func (x *records) hasRecord(partition int32, offset int64) bool {
+	return int(partition) >= len(x.Starts) || offset >= x.Starts[partition]
+}
+
+// fill sets the columns of an event for which its record has a field. fields has those if they are known, and is otherwise nil. refusal says
+// why that cannot be done, and err is a failure of the log.
+func (x *records) fill(ctx context.Context, event, fields row.Row, p *Program) (refusal, err error) {
 	partition, offset, isPlaced := placeOf(event, x.partition, x.offset)
 	var r record.Record
-	found := isPlaced && (int(partition) >= len(x.Starts) || offset >= x.Starts[partition])
-	if found {
-		if r, found, err = x.cursorOf(partition).find(ctx, offset); err != nil {
+	var reason string
+	if fields == nil {
+		found := isPlaced && x.hasRecord(partition, offset)
+		if found {
+			if r, found, err = x.cursorOf(partition).find(ctx, offset); err != nil {
+				return nil, err
+			}
+		}
+		if !found {
+			p.Unread++
+			return nil, nil
+		}
+		if fields, reason, err = x.wanted.Read(r, partition); err != nil {
 			return nil, err
 		}
-	}
-	if !found {
-		p.Unread++
-		return nil, nil
-	}
-	fields, reason, err := x.wanted.Read(r, partition)
-	if err != nil {
-		return nil, err
 	}
 	isNews := reason != ""
 	for i := 0; i < len(x.Reread) && !isNews; i++ {
@@ -124,30 +140,43 @@ type cursor struct {
 	log       log.Log
 	partition log.Partition
 	readBytes int
-	// it is in the batch of reader, and before the offset next. reader is nil if there is no such batch.
-	reader *record.Reader
-	it     record.Iterator
-	next   int64
+	// reader is nil if there is no current batch. The offsets below next are passed. it is in that batch if isInBatch is set.
+	reader    *record.Reader
+	next      int64
+	it        record.Iterator
+	isInBatch bool
 }
 
 // farAhead is the number of offsets beyond which a cursor starts a new read instead of skipping batches.
 const farAhead = 4096
 
-// find returns the record at an offset, which is valid until the next call. found is false if the log has removed it.
-func (c *cursor) find(ctx context.Context, offset int64) (_ record.Record, found bool, _ error) {
+// seek goes to the first batch that ends after an offset, and reports whether there is one.
+func (c *cursor) seek(ctx context.Context, offset int64) (found bool, _ error) {
 	if c.reader == nil || offset < c.next || offset > c.reader.Offset()+farAhead {
 		c.reader = record.NewReader(c.log, c.partition, offset, math.MaxInt64).GivenUp()
 		c.reader.LimitReads(c.readBytes)
 	}
 	for offset >= c.reader.Offset() {
+		c.next, c.isInBatch = c.reader.Offset(), false
 		if !c.reader.Next(ctx) {
 			err := c.reader.Err()
 			c.reader = nil
-			return record.Record{}, false, err
+			return false, err
 		}
+	}
+	return true, nil
+}
+
+// find returns the record at an offset, which is valid until the next call. found is false if the log has removed it.
+func (c *cursor) find(ctx context.Context, offset int64) (_ record.Record, found bool, _ error) {
+	if found, err := c.seek(ctx, offset); !found {
+		return record.Record{}, false, err
+	}
+	if !c.isInBatch {
 		if err := c.it.Reset(c.reader.Batch()); err != nil {
 			return record.Record{}, false, err
 		}
+		c.isInBatch = true
 	}
 	for c.it.Next() {
 		r := c.it.Record()
