@@ -154,7 +154,8 @@ func (s *Session) findAwaited(r *catalog.Record) *catalog.Relation {
 	}
 	// Version 1 is a relation's first definition. Starts is set if the relation was declared over a topic's existing records.
 	isNewOverRecords := r.Version <= 1 && r.Relation.Starts != nil
-	if r.Relation.Kind == catalog.MaterializedView || isNewOverRecords {
+	// The restated events that the session has computed must last until the column store has taken them.
+	if r.Relation.Kind == catalog.MaterializedView || isNewOverRecords || r.Restatement != nil {
 		return r.Relation
 	}
 	return nil
