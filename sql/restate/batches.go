@@ -16,7 +16,7 @@ import (
 // settles most events. It only saves work: records.fill defines the result, and reads whatever the columns leave open.
 
 // minBatchRecords is the fewest records for which columns are built.
-const minBatchRecords = 16
+const minBatchRecords = 4
 
 // decodedBatch is the last batch that was decoded. It covers the offsets in [first, end).
 type decodedBatch struct {

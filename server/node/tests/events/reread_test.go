@@ -33,7 +33,7 @@ func TestRecordsAreReadAgainAlikeInBatchesOfAnySize(t *testing.T) {
 	s, c := start(t)
 	producer := fixture.NewProducer(t, s.Kafka, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing())
 	nodetest.Exec(t, c, "CREATE TYPE spot AS (x int, y text)")
-	for stream, size := range map[string]int{"small": 10, "large": 300} {
+	for stream, size := range map[string]int{"small": 3, "large": 300} {
 		nodetest.Exec(t, c, "CREATE TABLE "+stream+" (id int, n int DEFAULT 7, note text, list int[], at timestamptz OPTIONS (epoch_unit 'milliseconds')) WITH (append_only, partitions = 2)")
 		random := rand.New(rand.NewPCG(1, 2))
 		for id := range 1200 {
