@@ -150,11 +150,32 @@ func appendPage(b array.Builder, page parquet.Page) error {
 	if dict := page.Dictionary(); dict != nil {
 		return appendDictionaryPage(b, page, dict)
 	}
+	if page.NumNulls() == 0 && appendAtOnce(b, page) {
+		return nil
+	}
 	put, err := valueAppender(b, page.Type(), page)
 	if err != nil {
 		return err
 	}
 	return eachLevel(b, page, put)
+}
+
+// appendAtOnce copies a page without nulls if it is of a common type that Arrow lays out as Parquet does, and reports whether it has.
+func appendAtOnce(b array.Builder, page parquet.Page) bool {
+	data, n := page.Data(), page.NumValues()
+	switch b := b.(type) {
+	case *array.Int32Builder:
+		b.AppendValues(data.Int32()[:n], nil)
+	case *array.Int64Builder:
+		b.AppendValues(data.Int64()[:n], nil)
+	case *array.Float64Builder:
+		b.AppendValues(data.Double()[:n], nil)
+	case *array.TimestampBuilder:
+		b.AppendValues(arrow.GetData[arrow.Timestamp](arrow.GetBytes(data.Int64()[:n])), nil)
+	default:
+		return false
+	}
+	return true
 }
 
 // eachLevel goes through the rows of a page in order. For a null it appends a null to b. For any other row it calls put with the index of the
