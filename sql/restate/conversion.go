@@ -1,6 +1,7 @@
 package restate
 
 import (
+	"bytes"
 	"context"
 	"slices"
 
@@ -53,11 +54,23 @@ func (c *converter) convertAll(ctx context.Context, events arrow.Record) (_ arro
 	}
 	if onlyRereads := len(c.columns) == len(c.Reread) && len(c.Convert) == 0 && c.Remove == ""; onlyRereads && decoded != nil {
 		columns := c.pad(events)
-		if slices.EqualFunc(c.Reread, decoded, func(column int, a arrow.Array) bool { return array.Equal(columns[column], a) }) {
+		if slices.EqualFunc(c.Reread, decoded, func(column int, a arrow.Array) bool { return hasSameValues(columns[column], a) }) {
 			return array.NewRecord(c.to, columns, events.NumRows()), nil, nil
 		}
 	}
 	return c.convertEach(ctx, events, decoded)
+}
+
+// hasSameValues compares two columns of one type. Comparing their bytes is quicker, but those of a NULL mean nothing.
+func hasSameValues(a, b arrow.Array) bool {
+	t, isFixed := a.DataType().(arrow.FixedWidthDataType)
+	if !isFixed || t.BitWidth() < 8 || a.NullN()+b.NullN() > 0 {
+		return array.Equal(a, b)
+	}
+	valuesOf := func(d arrow.ArrayData) []byte {
+		return d.Buffers()[1].Bytes()[d.Offset()*t.Bytes():][:d.Len()*t.Bytes()]
+	}
+	return bytes.Equal(valuesOf(a.Data()), valuesOf(b.Data()))
 }
 
 // pad returns the columns of some events, and the new ones.
