@@ -223,9 +223,11 @@ func (m *migration) execute(template, subject string, defines bool) error {
 	if err := m.sendStatement(sql); err != nil || !definesPattern.MatchString(sql) {
 		return err
 	}
-	if m.inventory, err = readInventory(m.session); err != nil {
+	now, err := readInventory(m.session)
+	if err != nil {
 		return err
 	}
+	m.inventory = now
 	for _, role := range storedRelations {
 		if m.inventory.objects[role] == nil {
 			m.effects = append(m.effects, func(w *world) { delete(w.relations, role) })
