@@ -57,6 +57,8 @@ const (
 	MembersTopic = "__group_members"
 	// RequestsTopic holds the idempotency keys of HTTP requests. Each is appended together with what its request writes.
 	RequestsTopic = "__request_keys"
+	// SlotsTopic holds the replication slots.
+	SlotsTopic = "__replication_slots"
 	// SchemasTopic holds the schema registry's records in Confluent's format. Clients may write it, so that a registry's topic
 	// can be copied here; they may not delete it, as it says what the records of other topics mean.
 	SchemasTopic = "_schemas"
@@ -66,7 +68,7 @@ const (
 // here. Other names that begin with "__" are ordinary, such as those of Debezium's heartbeats.
 func IsInternalTopic(name string) bool {
 	switch name {
-	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, RequestsTopic, "__publications", "__partials", "__partials_by_key",
+	case CatalogTopic, OffsetsTopic, ShareTopic, MembersTopic, TimeTopic, RequestsTopic, SlotsTopic, "__publications", "__partials", "__partials_by_key",
 		"__audit", "__query_history", "__commits", "__topics", "__registry", "__transaction_state", "__cluster_metadata":
 		return true
 	}

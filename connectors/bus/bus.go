@@ -34,6 +34,8 @@ type Source struct {
 	From     feed.Place
 	// Key is nil unless the subscriber identifies rows by other columns than the relation's key. The subscriber closes it.
 	Key *feed.Key
+	// Unique is feed.Shape.Unique.
+	Unique []int
 	// Now replaces From.After with the present.
 	Now bool
 	// IsNew says that nothing was read yet, so that From may move back to where a view's step began.
@@ -88,6 +90,16 @@ func (b *Bus) Subscribe(ctx context.Context, sources ...Source) (*Subscription, 
 	return s, nil
 }
 
+// SubscribeTo opens a subscription over all that is committed up to a version, which has the sources' views.
+func (b *Bus) SubscribeTo(ctx context.Context, v *views.Held[*version.Version], sources ...Source) (*Subscription, error) {
+	s := &Subscription{bus: b, sources: slices.Clone(sources), shapes: make([]*feed.Shape, len(sources)), held: v.Retain()}
+	if err := s.awaitTables(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
+	return s, nil
+}
+
 // Advance moves the subscription to a newer version of the database, up to which Next then reads. Without wait, that version has all
 // commits so far. With wait, it has at least one commit after Position, to any relation.
 func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
@@ -110,7 +122,12 @@ func (s *Subscription) Advance(ctx context.Context, wait bool) (err error) {
 			return err
 		}
 	}
-	for _, source := range s.sources { // Next cannot be canceled.
+	return s.awaitTables(ctx)
+}
+
+// awaitTables waits until the held version has the rows of all sources, because Next cannot be canceled.
+func (s *Subscription) awaitTables(ctx context.Context) error {
+	for _, source := range s.sources {
 		if err := s.held.Value.Tables.Await(ctx, source.Relation); err != nil {
 			return err
 		}
@@ -174,40 +191,52 @@ var errStopped = errors.New("the subscriber has stopped reading")
 
 func (s *Subscription) start() error {
 	s.started = true
-	v := s.held.Value
-	for i, source := range s.sources {
-		rel, ok := v.Catalog.ByID(source.Relation)
-		if !ok {
-			return errs.SQL(codes.ObjectNotInPrerequisiteState, "the relation was dropped or rewritten while its changes were followed")
-		}
-		if s.shapes[i] == nil || s.shapes[i].Relation != rel {
-			s.shapes[i] = feed.ShapeOf(rel)
-		}
-		if err := s.checkRows(v, rel, source); err != nil {
-			return err
-		}
-		if source.IsNew && !source.From.Snapshot {
-			var err error
-			if source.From, err = s.bus.Feed.BeginningOf(rel, source.From.After); err != nil {
-				return err
-			}
-		}
-		s.sources[i].IsNew = false
-		st := &stream{head: Event{Source: i}}
-		st.next, st.stop = iter.Pull(func(yield func(feed.Change) bool) {
-			// The stream outlives each call of Next, and reads only what is there.
-			st.err = s.bus.Feed.NetChanges(context.Background(), v, s.shapes[i], source.Key, source.From, func(c feed.Change) error {
-				if !yield(c) {
-					return errStopped
-				}
-				return nil
-			})
-		})
-		if err := s.pull(st); err != nil {
-			return err
+	for i := range s.sources {
+		if err := s.startSource(s.held.Value, i); err != nil {
+			return &StartError{i, err}
 		}
 	}
 	return nil
+}
+
+// StartError says why the changes of a source cannot be read. Next returns it before any event of its version.
+type StartError struct {
+	Source int
+	error
+}
+
+func (e *StartError) Unwrap() error { return e.error }
+
+func (s *Subscription) startSource(v *version.Version, i int) (err error) {
+	source := s.sources[i]
+	rel, ok := v.Catalog.ByID(source.Relation)
+	if !ok {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "the relation was dropped or rewritten while its changes were followed")
+	}
+	if s.shapes[i] == nil || s.shapes[i].Relation != rel {
+		s.shapes[i] = feed.ShapeOf(rel)
+		s.shapes[i].Unique = source.Unique
+	}
+	if err := s.checkRows(v, rel, source); err != nil {
+		return err
+	}
+	if source.IsNew && !source.From.Snapshot {
+		if source.From, err = s.bus.Feed.BeginningOf(rel, source.From.After); err != nil {
+			return err
+		}
+	}
+	s.sources[i].IsNew = false
+	st := &stream{head: Event{Source: i}}
+	st.next, st.stop = iter.Pull(func(yield func(feed.Change) bool) {
+		// The stream outlives each call of Next, and reads only what is there.
+		st.err = s.bus.Feed.NetChanges(context.Background(), v, s.shapes[i], source.Key, source.From, func(c feed.Change) error {
+			if !yield(c) {
+				return errStopped
+			}
+			return nil
+		})
+	})
+	return s.pull(st)
 }
 
 // checkRows fails if the rows of an append-only view were replaced, and its source must know that.

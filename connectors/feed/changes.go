@@ -69,7 +69,10 @@ func (c *Change) Row() row.Row {
 type Shape struct {
 	Relation *catalog.Relation
 	// Schema has no key when the relation's key has a hidden column.
-	Schema  *row.Schema
+	Schema *row.Schema
+	// Unique are indexes in Relation.Columns. The consumer may have unique indexes on those columns, so NetChanges without a Key never lets two
+	// rows have the same values there, even within a Position.
+	Unique  []int
 	visible []int
 }
 

@@ -101,3 +101,38 @@ func (r *reader) nextCut(v *version.Version, at log.Position, outages []outage) 
 		at = log.Position{Epoch: cut.Epoch, Sequence: cut.Sequence + 1}
 	}
 }
+
+// KnowsAt fails with NotFound unless this node knows which rows a view had at a Position.
+func (f *Feed) KnowsAt(view *catalog.Relation, at log.Position) error {
+	isMarked, isUnknown, err := f.o.findUnknown(view, at)
+	if err == nil && (isUnknown || !isMarked || at.Less(f.o.Catalog.Created(view))) {
+		return (&reader{o: &f.o, rel: view}).notKnown(at)
+	}
+	return err
+}
+
+// CommonCuts returns a function that finds the first Position from a given one on at which all of some views have their complete results,
+// on every member. The given Positions lie between after and the version, which must be such a Position.
+func (f *Feed) CommonCuts(v *version.Version, views []*catalog.Relation, after log.Position) (func(log.Position) (log.Position, error), error) {
+	readers, outages := make([]reader, len(views)), make([][]outage, len(views))
+	for i, view := range views {
+		readers[i] = reader{o: &f.o, rel: view}
+		var err error
+		if outages[i], err = readers[i].outages(v, after); err != nil {
+			return nil, err
+		}
+	}
+	return func(at log.Position) (log.Position, error) {
+		for i, agreed := 0, 0; agreed < len(views) && at.Less(v.At); i = (i + 1) % len(views) {
+			cut, err := readers[i].nextCut(v, at, outages[i])
+			if err != nil {
+				return at, err
+			}
+			if cut != at {
+				at, agreed = cut, 0
+			}
+			agreed++
+		}
+		return earlier(at, v.At), nil
+	}, nil
+}

@@ -5,10 +5,12 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/views/rows"
 	"github.com/miracledb/miracledb/views/version"
 )
 
@@ -20,7 +22,7 @@ import (
 // come first, then the updates, then the inserts. Errors: those of Changes, and 23505 while key is not unique.
 func (f *Feed) NetChanges(ctx context.Context, v *version.Version, shape *Shape, key *Key, from Place, fn func(Change) error) error {
 	r, n := &reader{o: &f.o, rel: shape.Relation}, &numbering{shape: shape, fn: fn}
-	if r.store() == nil || key == nil && r.rel.HasVisibleKey() {
+	if r.store() == nil || key == nil && r.rel.HasVisibleKey() && shape.Unique == nil {
 		return f.Changes(ctx, v, shape, from, fn)
 	}
 	if err := f.readable(r, v, from); err != nil {
@@ -74,6 +76,9 @@ type arrangement struct {
 	sorted *spill.Tally
 	count  uint64
 	entry  []byte
+	// moves counts the updates of a unique column (Shape.Unique) at this Position, and firstMove has the first one's old and new row.
+	moves     int
+	firstMove [2]row.Row
 }
 
 // The classes of the changes that wait for the deletes, where there is no key.
@@ -95,9 +100,42 @@ func (a *arrangement) add(o origin, before, after row.Row) error {
 	case after == nil || o.at == a.unarranged:
 		return a.out.add(o.at, before, after)
 	case before == nil:
-		return a.put(binary.BigEndian.AppendUint64(append(a.entry[:0], insertClass), a.count), after, 1)
+		return a.putInsert(after)
+	case slices.ContainsFunc(a.out.shape.Unique, func(i int) bool { return !bytes.Equal(rows.Encode(before[i:i+1]), rows.Encode(after[i:i+1])) }):
+		return a.addMove(before, after)
 	}
+	return a.putUpdate(before, after)
+}
+
+func (a *arrangement) putInsert(after row.Row) error {
+	return a.put(binary.BigEndian.AppendUint64(append(a.entry[:0], insertClass), a.count), after, 1)
+}
+
+func (a *arrangement) putUpdate(before, after row.Row) error {
 	return a.put(row.EncodeRow(binary.BigEndian.AppendUint64(append(a.entry[:0], updateClass), a.count), before), after, 1)
+}
+
+// addMove adds an update of a unique column. Two of them may exchange their values, which no order of updates allows. So where there are
+// several, each becomes a delete and an insert.
+func (a *arrangement) addMove(before, after row.Row) error {
+	a.moves++
+	moves := [][2]row.Row{a.firstMove, {before, after}}
+	switch {
+	case a.moves == 1:
+		a.firstMove = moves[1]
+		return nil
+	case a.moves > 2:
+		moves = moves[1:]
+	}
+	for _, m := range moves {
+		if err := a.out.add(a.at, m[0], nil); err != nil {
+			return err
+		}
+		if err := a.putInsert(m[1]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // classBytes is the length of a change's class and number.
@@ -121,8 +159,8 @@ func (a *arrangement) put(prefix []byte, one row.Row, weight int64) error {
 	return a.sorted.Add(a.entry, weight)
 }
 
-func (a *arrangement) each(fn func(prefix, encoded []byte, weight int64) error) error {
-	return a.sorted.Each(func(entry []byte, weight int64) error {
+func eachEntry(sorted *spill.Tally, fn func(prefix, encoded []byte, weight int64) error) error {
+	return sorted.Each(func(entry []byte, weight int64) error {
 		end := len(entry) - 4
 		cut := binary.BigEndian.Uint32(entry[end:])
 		return fn(entry[:cut], entry[cut:end], weight)
@@ -131,20 +169,32 @@ func (a *arrangement) each(fn func(prefix, encoded []byte, weight int64) error) 
 
 // flush passes on what has been collected.
 func (a *arrangement) flush() error {
+	if a.moves == 1 {
+		if err := a.putUpdate(a.firstMove[0], a.firstMove[1]); err != nil {
+			return err
+		}
+	}
+	a.moves = 0
 	if a.count == 0 || a.key.hasDuplicates() {
 		return nil
 	}
 	a.count = 0
 	defer a.sorted.Close()
 	if a.key == nil {
-		return a.each(func(prefix, after []byte, _ int64) error { return a.pass(prefix[classBytes:], after) })
+		return eachEntry(a.sorted, func(prefix, after []byte, _ int64) error { return a.pass(prefix[classBytes:], after) })
 	}
+	return EachPair(a.sorted, a.pass)
+}
+
+// EachPair calls fn with the old and the new row of each key that has changed, the deleted ones first. One of the two may be empty. An entry
+// of the tally is a key, a row, and the key's length in four bytes, and its weight is negative for an old row.
+func EachPair(sorted *spill.Tally, fn func(before, after []byte) error) error {
 	for _, deletes := range []bool{true, false} {
-		if err := a.eachKey(func(before, after []byte) error {
+		if err := eachKey(sorted, func(before, after []byte) error {
 			if deletes != (len(after) == 0) {
 				return nil
 			}
-			return a.pass(before, after)
+			return fn(before, after)
 		}); err != nil {
 			return err
 		}
@@ -152,10 +202,9 @@ func (a *arrangement) flush() error {
 	return nil
 }
 
-// eachKey calls fn with the old and the new row of each key that has changed. One of them may be empty.
-func (a *arrangement) eachKey(fn func(before, after []byte) error) error {
+func eachKey(sorted *spill.Tally, fn func(before, after []byte) error) error {
 	var last, before, after []byte
-	err := a.each(func(key, encoded []byte, weight int64) error {
+	err := eachEntry(sorted, func(key, encoded []byte, weight int64) error {
 		if last != nil && !bytes.Equal(key, last) {
 			if err := fn(before, after); err != nil {
 				return err

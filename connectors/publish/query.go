@@ -49,6 +49,23 @@ func newRowQuery(r *schemachange.Records) (q *rowQuery, err error) {
 	return q, err
 }
 
+// RowsOf returns a function that gives the published rows for a change of a member's stream, with the visible columns of r.Relation. They
+// last until its next call.
+func RowsOf(r *schemachange.Records) (func(context.Context, *feed.Change) ([]row.Row, error), error) {
+	q, err := newRowQuery(r)
+	if err != nil {
+		return nil, err
+	}
+	input := make(row.Row, len(r.Source.Columns))
+	return func(ctx context.Context, c *feed.Change) ([]row.Row, error) {
+		copy(input, c.Stored)
+		for n, v := range c.Row() {
+			input[q.visible[n]] = v
+		}
+		return q.evaluate(ctx, input)
+	}, nil
+}
+
 // EventQueryOf implements feed.Options.EventQuery.
 func EventQueryOf(snap *catalog.Snapshot, view *catalog.Relation) *feed.EventQuery {
 	settings, err := plan.SettingsOfView(view)

@@ -278,3 +278,6 @@ func (s *PostgresServer) Close() error {
 	}
 	return os.RemoveAll(s.Dir)
 }
+
+// Messages returns the end of the server's log.
+func (s *PostgresServer) Messages() []byte { return s.out.tail(4000) }

@@ -219,3 +219,28 @@ func (r *Reader) Offset() int64 { return r.next }
 
 // Err is what stopped Next before the end: errors of log.Log's Read.
 func (r *Reader) Err() error { return r.err }
+
+// EachCommitted calls fn for the committed records of a partition from an offset on, and returns the offset after them.
+func EachCommitted(ctx context.Context, l log.Log, p log.Partition, from int64, fn func(Record) error) (int64, error) {
+	reader, err := ReadCommittedFrom(l, p, from)
+	if err != nil {
+		return 0, err
+	}
+	var it Iterator
+	for reader.Next(ctx) {
+		if err := it.Reset(reader.Batch()); err != nil {
+			return 0, err
+		}
+		for it.Next() {
+			if r := it.Record(); reader.Within(r.Offset) {
+				if err := fn(r); err != nil {
+					return 0, err
+				}
+			}
+		}
+		if err := it.Err(); err != nil {
+			return 0, err
+		}
+	}
+	return reader.Offset(), reader.Err()
+}

@@ -15,7 +15,7 @@ var optionGroups = []struct {
 	title    string
 	patterns []string
 }{
-	{"Data and resources", []string{"data", "memory", "history", "max-view-lag", "offsets-retention-minutes"}},
+	{"Data and resources", []string{"data", "memory", "history", "max-slot-lag", "max-view-lag", "offsets-retention-minutes"}},
 	{"Archive", []string{"archive*", "snapshot-every", "repo-key-file", "table-log-retention"}},
 	{"Listeners", []string{"kafka", "kafka-tls", "pg", "pg-leader", "http", "advertise", "http-hosts", "trusted-proxies"}},
 	{"Authentication and TLS", []string{"secure", "bootstrap-*", "trust", "tls-*", "jwt-*", "kafka-auth", "kafka-session", "super-users", "allow-everyone-without-acl"}},

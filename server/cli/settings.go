@@ -82,6 +82,7 @@ var serveOptions = []option{
 	{"kafka-session", "0", "time after which a Kafka client must authenticate again, such as 1h; 0 is never"},
 	{"offsets-retention-minutes", "10080", "minutes until unused committed offsets expire, as in Kafka's offsets.retention.minutes"},
 	{"history", "1h", "how far back queries can read with miracledb.as_of, such as 24h; the previous versions of rows are kept this long"},
+	{"max-slot-lag", "168h", "how long a replication slot keeps the changes that its subscriber has not confirmed"},
 	{"max-view-lag", "", "slow producers down so that materialized views stay about this close to the log, such as 10s (default: no limit)"},
 	{"archive", "", "repository that the log is archived to continuously: file:///path or s3://bucket/prefix (default: none)"},
 	{"archive-every", "5s", "time between two uploads to --archive; if the disk is lost, so are the writes since the last upload"},
@@ -347,6 +348,10 @@ func (e setting) parse(c *node.Config, asked bool) (err error) {
 	case "max-view-lag":
 		if c.MaxViewLag, err = time.ParseDuration(cmp.Or(e.Value, "0")); err != nil || c.MaxViewLag != 0 && c.MaxViewLag < 100*time.Millisecond {
 			return usage{fmt.Errorf("--max-view-lag %q is not a duration of 100ms or more, such as 10s", e.Value)}
+		}
+	case "max-slot-lag":
+		if c.MaxSlotLag, err = time.ParseDuration(e.Value); err != nil || c.MaxSlotLag < 5*time.Minute {
+			return usage{fmt.Errorf("--max-slot-lag %q is not a duration of 5 minutes or more, such as 24h", e.Value)}
 		}
 	case "history":
 		if c.History, err = time.ParseDuration(e.Value); err != nil || c.History < time.Minute {

@@ -7,6 +7,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/connectors/walsender"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/schemachange"
@@ -14,8 +15,8 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// openChanges opens the change feed, and the two components that use it: the bus, which serves the SQL function changes(), and the
-// publisher, which runs the publications. It must precede the runner, which asks the publisher what history it needs.
+// openChanges opens the change feed, and the components that use it: the bus, which serves the SQL function changes(), the replication
+// slots, and the publisher, which runs the publications. It must precede the runner, which asks them what history they need.
 func (n *Node) openChanges() (err error) {
 	changes := feed.New(feed.Options{
 		Log:        n.Log,
@@ -36,6 +37,11 @@ func (n *Node) openChanges() (err error) {
 	})
 	n.openLogins()
 	n.Bus = &bus.Bus{Feed: changes, Log: n.Log, Versions: n.Versions}
+	n.slots, err = walsender.Open(walsender.Options{Log: n.Log, Catalog: n.Catalog, Tables: n.Tables, Views: n.Views, Bus: n.Bus,
+		Clock: n.config.Log.Clock, System: func() string { return n.parts.DatabaseID() }, MaxLag: n.config.MaxSlotLag})
+	if err != nil {
+		return err
+	}
 	n.Publisher, err = publish.Open(publish.Options{
 		Log:       n.Log,
 		Catalog:   n.Catalog,

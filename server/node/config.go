@@ -79,6 +79,8 @@ type Config struct {
 	OffsetsRetention time.Duration
 	// History is how far back tables and views can be read, 1 h by default.
 	History time.Duration
+	// MaxSlotLag is for how long a replication slot keeps changes that its subscriber has not confirmed, 7 days by default.
+	MaxSlotLag time.Duration
 	// Archive configures the continuous archive. With the zero value there is none.
 	Archive Archive
 	// TableLogRetention is how long the topics of tables keep records that the stores have applied. By default they keep them forever.

@@ -91,6 +91,7 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	if h.Ready && t.Leads {
 		t.subscriber.Alarms(v.Superuser(), raise)
 		n.Publisher.Alarms(raise)
+		n.slots.Alarms(raise)
 	}
 	if h.Ready {
 		n.raiseBackupAlarms(raise)

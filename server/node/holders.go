@@ -9,10 +9,11 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// registerHolders registers publications and shards in n.holders, the list of everything that still needs old data. It also makes the
+// registerHolders registers publications, slots and shards in n.holders, the list of everything that still needs old data. It also makes the
 // column store keep the expired rows that any holder needs.
 func (n *Node) registerHolders() {
 	n.Publisher.RegisterHolds(&n.holders)
+	n.slots.RegisterHolds(&n.holders)
 	n.holders.Register("shards", views.ExpiringRows, n.listUncopiedParts)
 	n.Columnar.Hold(func(id delta.RelationID) (log.Position, bool) { return n.holders.Floor(views.ExpiringRows, id) })
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/bus"
 	"github.com/miracledb/miracledb/connectors/identity"
+	"github.com/miracledb/miracledb/connectors/walsender"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/certs"
 	"github.com/miracledb/miracledb/internal/clock"
@@ -78,6 +79,7 @@ type Node struct {
 	compaction *runner.Compaction
 	Engine     *duck.Engine
 	Bus        *bus.Bus
+	slots      *walsender.Slots
 	holders    views.Holders
 	purger     *purge.Purger
 	backups    backupState

@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/connectors/live"
 	"github.com/miracledb/miracledb/connectors/postgres"
 	"github.com/miracledb/miracledb/connectors/publish"
+	"github.com/miracledb/miracledb/connectors/walsender"
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -194,6 +195,10 @@ func (n *Node) sessionOptions(t *term, tables *temporary.Tables) session.Options
 		MaxSessions: maxSessions(),
 		Meter:       n.metrics.sql,
 	}
+	o.Slots = n.slots.In(t.Log, func(ctx context.Context, name string, partitions int32, config map[string]string) (log.Topic, error) {
+		return t.Database.CreateTopic(ctx, name, partitions, config)
+	})
+	o.Settings["max_replication_slots"] = strconv.Itoa(walsender.MaxSlots)
 	o.Settings["max_connections"] = strconv.Itoa(o.MaxSessions)
 	if n.tls.pg != nil {
 		o.Settings["ssl"] = "on"

@@ -18,6 +18,8 @@ func (n *Node) runnerOptions() runner.Options {
 	if n.traits.FailsOver {
 		markTime = nil // a leader's runner appends through its term's log instead: see leadViews
 	}
+	resumed := n.Publisher.Cuts()
+	resumed[0] = n.slots.Cuts()
 	return runner.Options{
 		// The log and the stores.
 		FS:       n.dir.FS,
@@ -37,7 +39,7 @@ func (n *Node) runnerOptions() runner.Options {
 		Rebuild:          n.rebuild,
 		RecoveryPatience: n.recoveryPatience(),
 		WithoutViews:     n.config.WithoutViews,
-		ResumePositions:  n.Publisher.Cuts(),
+		ResumePositions:  resumed,
 		Window:           n.config.History,
 		Holders:          &n.holders,
 

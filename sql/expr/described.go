@@ -168,6 +168,7 @@ var catalogFuncs = []def{
 	{"pg_database_size(name) int8", volatile, described("pg_database_size")},
 	{"pg_database_size(oid) int8", volatile, described("pg_database_size")},
 	{"acldefault(char,oid) aclitem[]", stable, described("acldefault")},
+	{"pg_drop_replication_slot(name) void", volatile, described("pg_drop_replication_slot")},
 	{"pg_export_snapshot() text", volatile, described("pg_export_snapshot")},
 	{"pg_function_is_visible(oid) bool", stable, allowed("pg_function_is_visible")},
 	{"pg_get_constraintdef(oid) text", stable, described("pg_get_constraintdef")},

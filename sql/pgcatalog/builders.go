@@ -64,6 +64,7 @@ var builders = map[string]builder{
 	"pg_catalog.miracledb_history_holds": {miracledbHistoryHolds, live},
 	"pg_catalog.miracledb_storage":       {miracledbStorage, live},
 	"pg_catalog.pg_range":                {given, constant},
+	"pg_catalog.pg_replication_slots":    {pgReplicationSlots, live},
 	"pg_catalog.pg_rewrite":              {pgRewrite, live},
 	"pg_catalog.pg_roles":                {pgRoles, live},
 	"pg_catalog.pg_seclabel":             {pgSeclabel, live},

@@ -54,6 +54,9 @@ func (c *scan) addClass(r *catalog.Relation) {
 		if r.Kind != catalog.System {
 			f["relreplident"], f["relhastriggers"] = char('d'), boolean(c.hasTriggers(r))
 		}
+		if r.FullIdentity {
+			f["relreplident"] = char('f')
+		}
 		f["relhasrules"] = boolean(r.Kind == catalog.MaterializedView)
 	}
 	if r.Kind != catalog.System {

@@ -31,7 +31,7 @@ type function = func(d *describer, args []row.Value) (row.Value, error)
 // functions by PostgreSQL's name. Those that end in "in" and "out" read and write the reg* types.
 var functions = func() map[string]function {
 	all := map[string]function{}
-	for _, m := range []map[string]function{definitionFunctions, nameFunctions, visibleFunctions, sizeFunctions, procFunctions, grantFunctions} {
+	for _, m := range []map[string]function{definitionFunctions, nameFunctions, visibleFunctions, sizeFunctions, procFunctions, grantFunctions, publicationFunctions} {
 		maps.Copy(all, m)
 	}
 	for name, own := range routineFunctions {

@@ -6,7 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jeroenrinzema/psql-wire/codes"
+
 	"github.com/miracledb/miracledb/internal/delta"
+	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/bind"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -70,15 +73,39 @@ func pgPublicationRel(c *scan) {
 				continue
 			}
 			f := fields{"oid": num(m.ID), "prpubid": num(p.ID), "prrelid": num(r.OID())}
-			if s := p.Selections[r.ID]; s != nil && s.Where != "" {
-				f["prqual"] = d.expression(filterText(c.snapshot, s, r), r, row.Type{}).tree()
-			}
-			if s := p.Selections[r.ID]; s != nil && s.Columns != nil {
-				f["prattrs"] = numbers(attnums(r, s.Columns))
-			}
+			f["prattrs"], f["prqual"] = d.selection(p, r)
 			c.add(f)
 		}
 	}
+}
+
+// selection returns the column list and the row filter of a published relation. Each may be NULL.
+func (d *describer) selection(p *catalog.Publication, r *catalog.Relation) (columns, filter row.Value) {
+	s := cmp.Or(p.Selections[r.ID], &catalog.Selection{})
+	if s.Columns != nil {
+		columns = numbers(attnums(r, s.Columns))
+	}
+	if s.Where != "" {
+		filter = d.expression(filterText(d.snapshot, s, r), r, row.Type{}).tree()
+	}
+	return columns, filter
+}
+
+var publicationFunctions = map[string]function{
+	"pg_get_publication_tables": func(d *describer, args []row.Value) (row.Value, error) {
+		p := d.snapshot.Publication(args[0].Str())
+		if p == nil {
+			return row.Null, errs.SQL(codes.UndefinedObject, "publication %q does not exist", args[0].Str())
+		}
+		var tables []row.Value
+		for _, m := range d.snapshot.PublishedBy(p) {
+			if r, ok := d.snapshot.ByID(m.Published()); ok {
+				columns, filter := d.selection(p, r)
+				tables = append(tables, row.NewList([]row.Value{num(r.OID()), columns, filter}))
+			}
+		}
+		return row.NewList(tables), nil
+	},
 }
 
 func pgPublicationTables(c *scan) {

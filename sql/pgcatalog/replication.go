@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql"
 )
 
 // Leading is a Session that knows the followers of its node.
@@ -26,6 +27,7 @@ type Standby struct {
 }
 
 func pgStatReplication(c *scan) {
+	c.addWalsenders()
 	leader, ok := c.session.(Leading)
 	if !ok {
 		return
@@ -52,8 +54,8 @@ func (s Standby) addProgress(f fields) {
 	}
 	portNumber, _ := strconv.Atoi(port)
 	f["client_port"], f["reply_time"] = num(portNumber), instant(s.Reported)
-	flushed, flushLag := row.NewLSN(s.Flushed.Sequence), row.NewInterval(0, 0, s.FlushLag.Microseconds())
-	f["sent_lsn"], f["write_lsn"], f["flush_lsn"], f["replay_lsn"] = flushed, flushed, flushed, row.NewLSN(s.Replayed.Sequence)
+	flushed, flushLag := lsn(sql.LSNOf(s.Flushed)), row.NewInterval(0, 0, s.FlushLag.Microseconds())
+	f["sent_lsn"], f["write_lsn"], f["flush_lsn"], f["replay_lsn"] = flushed, flushed, flushed, lsn(sql.LSNOf(s.Replayed))
 	f["write_lag"], f["flush_lag"], f["replay_lag"] = flushLag, flushLag, row.NewInterval(0, 0, s.ReplayLag.Microseconds())
 	f["state"], f["sync_state"], f["sync_priority"] = text("streaming"), text("async"), num(0)
 	if s.Voter {

@@ -50,6 +50,9 @@ type conn struct {
 	rateState       rateState
 	session         sql.Session
 	format          row.Format
+	// walsender is the session if the client has asked for logical replication, in the database with the name database.
+	walsender sql.Walsender
+	database  string
 
 	unnamed *statement
 	portals map[string]*portal
@@ -260,6 +263,9 @@ func cString(b []byte) (string, bool) {
 }
 
 func (c *conn) runStatements(ctx context.Context, text string) error {
+	if c.walsender != nil && replicationCommand.MatchString(text) {
+		return c.runReplicationCommand(ctx, text)
+	}
 	list, err := c.session.Parse(text)
 	if err != nil {
 		return err

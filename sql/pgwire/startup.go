@@ -124,6 +124,10 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 			return c.fatal(err)
 		}
 	}
+	replicates, err := isReplication(params["replication"])
+	if err != nil {
+		return c.fatal(err)
+	}
 	s, err := c.server.o.Database.Open(ctx, sql.Options{User: role.Name, Database: params["database"], TLS: c.tlsState,
 		Remote: c.net.RemoteAddr().String(), Settings: params, End: c.terminate, Waiting: c.flushWithNotices})
 	if err != nil {
@@ -131,6 +135,11 @@ func (c *conn) handleStartupMessage(ctx context.Context, code uint32, body []byt
 	}
 	c.session = s
 	c.format = s.Format()
+	if replicates {
+		if err := c.becomeWalsender(params["database"]); err != nil {
+			return c.fatal(err)
+		}
+	}
 	c.begin('R')
 	c.int32(authOK)
 	c.end()

@@ -136,7 +136,7 @@ func (s *Reader) EndTransaction() {
 	}
 	s.cuts = nil
 	s.dropNewIndexes()
-	s.endExports()
+	s.EndExports()
 }
 
 // Durable waits for a version (a snapshot of all stores) that includes every append that is durable now. The version covers all tables and

@@ -56,6 +56,11 @@ func (s *Reader) ExportSnapshot(pid int32) (string, error) {
 			return "", err
 		}
 	}
+	return s.Export(pid, held), nil
+}
+
+// Export takes over a reference to a version, and returns the id by which transactions can import it until EndExports.
+func (s *Reader) Export(pid int32, held Version) string {
 	s.Stores.mu.Lock()
 	defer s.Stores.mu.Unlock()
 	s.Stores.mu.exports++
@@ -65,18 +70,26 @@ func (s *Reader) ExportSnapshot(pid int32) (string, error) {
 	}
 	s.Stores.mu.exported[id] = held
 	s.exports = append(s.exports, id)
-	return id, nil
+	return id
+}
+
+// MayImportSnapshot fails unless the transaction can still get its snapshot from the named command.
+func (s *Reader) MayImportSnapshot(command string) error {
+	switch {
+	case !s.session.InBlock():
+		return errs.SQL(codes.NoActiveSQLTransaction, "%s can only be used in transaction blocks", command)
+	case s.session.Tx().Dirty() || s.txVersion != nil:
+		return errs.SQL(codes.ActiveSQLTransaction, "%s must be called before any query", command)
+	case s.session.Tx().Isolation == txn.ReadCommitted:
+		return errs.SQL(codes.FeatureNotSupported, "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")
+	}
+	return nil
 }
 
 // ImportSnapshot is SET TRANSACTION SNAPSHOT.
 func (s *Reader) ImportSnapshot(id string) error {
-	switch {
-	case !s.session.InBlock():
-		return errs.SQL(codes.NoActiveSQLTransaction, "SET TRANSACTION SNAPSHOT can only be used in transaction blocks")
-	case s.session.Tx().Dirty() || s.txVersion != nil:
-		return errs.SQL(codes.ActiveSQLTransaction, "SET TRANSACTION SNAPSHOT must be called before any query")
-	case s.session.Tx().Isolation == txn.ReadCommitted:
-		return errs.SQL(codes.FeatureNotSupported, "a snapshot-importing transaction must have isolation level SERIALIZABLE or REPEATABLE READ")
+	if err := s.MayImportSnapshot("SET TRANSACTION SNAPSHOT"); err != nil {
+		return err
 	}
 	s.Stores.mu.Lock()
 	defer s.Stores.mu.Unlock()
@@ -85,15 +98,20 @@ func (s *Reader) ImportSnapshot(id string) error {
 		return errs.SQL(codes.InvalidParameterValue, "invalid snapshot identifier: %q", id).
 			WithDetail("A snapshot lasts as long as the transaction that exported it.")
 	}
-	s.txVersion = e.Retain()
-	s.AdvanceReadPosition(e.Value.At)
-	s.session.Tx().SetSnapshot(e.Value.At, e.Value.Tables)
-	s.holdEverywhere(e)
+	s.Import(e)
 	return nil
 }
 
-// endExports releases the snapshots that the transaction has exported.
-func (s *Reader) endExports() {
+// Import makes a version the transaction's snapshot. MayImportSnapshot must have allowed that.
+func (s *Reader) Import(v Version) {
+	s.txVersion = v.Retain()
+	s.AdvanceReadPosition(v.Value.At)
+	s.session.Tx().SetSnapshot(v.Value.At, v.Value.Tables)
+	s.holdEverywhere(v)
+}
+
+// EndExports releases the snapshots that the transaction has exported.
+func (s *Reader) EndExports() {
 	if len(s.exports) == 0 {
 		return
 	}

@@ -29,6 +29,8 @@ type Options struct {
 	Clock     clock.Clock
 	Circuits  Circuits
 	Publisher Publisher
+	// DrainSlots waits a limited time until the replication slots have sent a member's changes. It returns the name of one that has not, or "".
+	DrainSlots func(context.Context, *catalog.Member) string
 	// StageIndex begins the entries of a table's new index. rel is the definition that has the index. It may be nil.
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) StagedIndex
 	// Codec returns a codec for the records of a stream, which no other caller shares.

@@ -36,6 +36,9 @@ func (d *definer) dropMembers(due debt, members ...*catalog.Member) error {
 		d.s.debts = map[delta.RelationID]debt{}
 	}
 	for _, m := range members {
+		if due == wanted {
+			_ = d.drainSlots(m)
+		}
 		if due != forgiven {
 			if err := d.drain(m); err != nil && due == owed {
 				return err
@@ -76,6 +79,20 @@ func (d *definer) drain(m *catalog.Member) error {
 	return errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q has yet to send changes of %q", p.Name, rel.Name).
 		WithDetail("It is disabled, failing or far behind: see miracledb_publications.").
 		WithHint("Let it catch up first. To discard those changes, %s.", discard)
+}
+
+// drainSlots waits until the subscribers of replication slots were sent a member's committed changes, and fails with 55000 if one was not.
+// A view is left out: its subscriber has no state that the view never had, and gets a new view of that name whole.
+func (d *definer) drainSlots(m *catalog.Member) error {
+	rel, ok := d.s.db.o.Catalog.Current().ByID(m.Relation)
+	if !ok || m.Since.IsZero() || rel.Kind == catalog.MaterializedView && !rel.AppendOnly {
+		return nil
+	}
+	if slot := d.s.db.o.DrainSlots(d.ctx, m); slot != "" {
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "replication slot %q has yet to send changes of %q", slot, rel.Name).
+			WithHint("Let its subscriber catch up first. To discard those changes, drop the relation from the publication, or drop the slot.")
+	}
+	return nil
 }
 
 // sourcesWithin is how long drain waits for the records that an external Kafka cluster has acknowledged.

@@ -423,7 +423,9 @@ func (d *definer) leavePublications(ctx context.Context, old, successor *catalog
 			err = errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q has yet to send this transaction's changes of %q", p.Name, old.Name).
 				WithHint("Commit them first.")
 		case successor == nil:
-			err = d.dropMembers(owed, m)
+			if err = d.drainSlots(m); err == nil {
+				err = d.dropMembers(owed, m)
+			}
 		case m.Table != "":
 			err = d.passExport(p, m, old, successor)
 		default:

@@ -86,6 +86,13 @@ func PlanRecords(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Memb
 	return r, r.checkKey()
 }
 
+// PlanRows resolves only the query, the row filter and the column list of a member, for a subscriber that gets rows instead of records.
+func PlanRows(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Member) (*Records, error) {
+	plain := *p
+	plain.Options = nil
+	return planUnchecked(snap, &plain, m)
+}
+
 // planUnchecked is PlanRecords for a relation that may still lack its key.
 func planUnchecked(snap *catalog.Snapshot, p *catalog.Publication, m *catalog.Member) (_ *Records, err error) {
 	r := &Records{Publication: p, Member: m, InputTime: -1}

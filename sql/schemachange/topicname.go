@@ -53,7 +53,7 @@ const subscriptionTopic = "__subscription-"
 
 // reservedTopics are made by the server when it first needs them. A table that took one earlier would let its owner read and write the records.
 var reservedTopics = []string{catalog.ProgressTopic, catalog.TimeTopic, catalog.PartialsTopic, catalog.ShardedPartialsTopic,
-	log.OffsetsTopic, log.ShareTopic, log.MembersTopic, log.RequestsTopic, "__audit", "__query_history"}
+	log.OffsetsTopic, log.ShareTopic, log.MembersTopic, log.RequestsTopic, log.SlotsTopic, "__audit", "__query_history"}
 
 // reserved reports whether a topic is the server's own. In a Kafka cluster that includes those of the databases with names, which end with a dot and the name.
 func (d *definer) reserved(name string) bool {

@@ -74,6 +74,8 @@ type Options struct {
 	StageIndex func(rel *catalog.Relation, x *catalog.Index) schemachange.StagedIndex
 	// Publisher runs the publications, which send the changes of relations to topics and webhooks.
 	Publisher Publisher
+	// Slots serves the subscribers of PostgreSQL's logical replication.
+	Slots Slots
 	// Changes opens the change feed for a call of the SQL function changes(), with rows of the given columns. since is the resume token. If it is
 	// empty, the feed starts at the present, and if snapshot is set too, the relation's existing rows come first.
 	Changes func(ctx context.Context, rel *catalog.Relation, since string, snapshot bool, columns []row.Type) (Changes, error)
@@ -199,6 +201,7 @@ func New(o Options) *Database {
 		Clock:          o.Clock,
 		Circuits:       o.Circuits,
 		Publisher:      o.Publisher,
+		DrainSlots:     func(ctx context.Context, m *catalog.Member) string { return o.Slots.Drain(ctx, m) },
 		Access:         d.roleCache.store,
 		Roles:          d.roleCache.current,
 		Guard:          d.Guard(),

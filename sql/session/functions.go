@@ -85,6 +85,11 @@ func (s *Session) callBuiltin(function string, args []row.Value) (v row.Value, o
 	case "create_restore_point":
 		v, err := s.createRestorePoint(args[0].Str())
 		return v, true, err
+	case "pg_create_logical_replication_slot":
+		v, err := s.createSlotInSQL(args)
+		return v, true, err
+	case "pg_drop_replication_slot":
+		return row.NewText(""), true, s.dropSlot(s.statementContext(), args[0].Str(), false)
 	case "pg_export_snapshot":
 		id, err := s.reader.ExportSnapshot(s.pid)
 		return row.NewText(id), true, err

@@ -5,11 +5,12 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/sql"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 )
 
-// logProgress implements PostgreSQL's functions that report replication progress, such as pg_current_wal_lsn and pg_last_wal_replay_lsn. The
-// sequence number of a Position serves as the LSN. As in PostgreSQL, the functions for a standby return NULL on the leader.
+// logProgress implements PostgreSQL's functions that report replication progress, such as pg_current_wal_lsn and pg_last_wal_replay_lsn. As
+// in PostgreSQL, the functions for a standby return NULL on the leader.
 func (d *Database) logProgress(function string) (row.Value, error) {
 	switch current := function == "pg_current_wal_lsn"; {
 	case current && d.o.Standby:
@@ -18,11 +19,11 @@ func (d *Database) logProgress(function string) (row.Value, error) {
 	case !current && !d.o.Standby:
 		return row.Null, nil
 	case current || function == "pg_last_wal_receive_lsn":
-		return row.NewLSN(d.o.Log.End().Sequence), nil
+		return row.NewLSN(uint64(sql.LSNOf(d.o.Log.End()))), nil
 	}
 	switch at, committed := d.o.Replication.Replayed(); {
 	case function == "pg_last_wal_replay_lsn":
-		return row.NewLSN(at.Sequence), nil
+		return row.NewLSN(uint64(sql.LSNOf(at))), nil
 	case !committed.IsZero():
 		// The remaining function is pg_last_xact_replay_timestamp.
 		return row.NewTimestamp(committed.UnixMicro()), nil

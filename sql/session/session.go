@@ -31,6 +31,8 @@ import (
 // Session is the state of one client's connection, and implements sql.Session. Its fields belong to the goroutine that runs its statements.
 // Other goroutines cancel a statement and read pg_stat_activity through running, which has a mutex.
 type Session struct {
+	// hasSlots is set once the session has created a replication slot.
+	hasSlots bool
 	// replicates is set for the session through which a logical replication subscription (CREATE SUBSCRIPTION) writes its rows. See Replica.
 	replicates bool
 	// starting is set for the server's own sessions during startup. Their commits skip the backfill of materialized views, because the stores
@@ -209,6 +211,10 @@ func (s *Session) Close() error {
 	s.closeCursors(func(*cursor) bool { return true })
 	s.sessionAdvisory.release()
 	s.stopListening()
+	if s.hasSlots {
+		s.reader.EndExports()
+		s.db.o.Slots.EndSession(s.pid)
+	}
 	s.db.forget(s)
 	return s.dropTemporary()
 }

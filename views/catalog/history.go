@@ -18,6 +18,8 @@ type history struct {
 	taken, vacated map[qualifiedName]log.Position
 	// reshaped is when a relation's columns, a plain view's query, the name of an enum's label or the form of a publication's records last changed.
 	reshaped map[delta.RelationID]log.Position
+	// revalued is when the stored rows of a relation last came to show other values: a column has another type, or is new and has a default.
+	revalued map[delta.RelationID]log.Position
 	// retyped is when the name of a type last came to mean other values in a cast: the type has taken the name of another one, or its labels
 	// or fields have changed.
 	retyped map[delta.RelationID]log.Position
@@ -37,6 +39,7 @@ func newHistory() history {
 		taken:      map[qualifiedName]log.Position{},
 		vacated:    map[qualifiedName]log.Position{},
 		reshaped:   map[delta.RelationID]log.Position{},
+		revalued:   map[delta.RelationID]log.Position{},
 		retyped:    map[delta.RelationID]log.Position{},
 		created:    map[delta.RelationID]log.Position{},
 		recomputed: map[delta.RelationID][]log.Position{},
@@ -103,10 +106,45 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 		delete(h.created, id)
 		delete(h.recomputed, id)
 		delete(h.reshaped, id)
+		delete(h.revalued, id)
 	case gainsOnlySystemColumns(before, after): // No earlier query reads them.
 	case !slices.EqualFunc(before.Columns, after.Columns, readsSameValue) || after.Kind == View && before.Query != after.Query:
 		h.reshaped[id] = at
+		if after.Kind == View || showsOtherValues(before, after) {
+			h.revalued[id] = at
+		}
 	}
+}
+
+// showsOtherValues reports whether a stored row has a value under the definition after that it lacks under before.
+func showsOtherValues(before, after *Relation) bool {
+	for i, c := range after.Columns {
+		isNew := i >= len(before.Columns)
+		if !c.Hidden && (isNew && c.Before != nil || !isNew && c.Type.OID != before.Columns[i].Type.OID) {
+			return true
+		}
+	}
+	return false
+}
+
+// Revalued returns the last Position at which rows of a relation got other values, or were removed, without a change of those rows that a
+// reader could follow.
+func (c *Catalog) Revalued(r *Relation) log.Position {
+	var types []row.Type
+	for _, column := range r.Columns {
+		if !column.Hidden {
+			types = append(types, column.Type)
+		}
+	}
+	last := maxPosition(c.Retyped(types), r.RestatedAt)
+	for _, e := range c.Erasures() {
+		if r.Kind == Stream && e.Topic == r.Topic {
+			last = maxPosition(last, e.At)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return maxPosition(last, c.mu.history.revalued[r.ID])
 }
 
 // gainsOnlySystemColumns reports whether a stream's columns have changed by nothing but more hidden ones.
@@ -194,6 +232,13 @@ func (c *Catalog) Vacated(r *Relation) log.Position {
 		return at
 	}
 	return slices.MinFunc([]log.Position{h.taken[r.key()], h.pruned}, log.Position.Compare)
+}
+
+// Named returns the Position at which r got its name.
+func (c *Catalog) Named(r *Relation) log.Position {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.history.taken[r.key()]
 }
 
 // Created is the Position of a materialized view's first definition.

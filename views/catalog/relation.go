@@ -326,6 +326,8 @@ type Relation struct {
 	// Unfit has the options key_format and partitioner that the records of a table's topic did not follow when it was declared, with their
 	// values then. SQL writes no row while one of them has that value.
 	Unfit map[string]string `json:"unfit,omitempty"`
+	// FullIdentity is REPLICA IDENTITY FULL: subscribers get the whole old row of an update or delete.
+	FullIdentity bool `json:"full_identity,omitempty"`
 	// Unlogged is set by CREATE UNLOGGED TABLE. It has no effect, because every table's rows are in the log.
 	Unlogged bool `json:"unlogged,omitempty"`
 	// OnCommit is the ON COMMIT clause of a temporary table.

@@ -93,7 +93,7 @@ type Options struct {
 	// there too, and removes the history that no holder needs.
 	Holders *views.Holders
 	// ResumePositions has, for each relation in a publication, the Positions from which the publication resumes sending that relation's
-	// changes. A replay ends a tick at each of these Positions.
+	// changes, and under the id 0 those of the replication slots. A replay ends a tick at each of these Positions.
 	ResumePositions map[delta.RelationID][]log.Position
 
 	// Memory is the pool that the state and the steps of all views share. If it is nil, there is no limit.

@@ -192,6 +192,8 @@ func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 	case pg.AlterTableType_AT_ForceRowSecurity, pg.AlterTableType_AT_NoForceRowSecurity:
 		x.rel.Forced = c.Subtype == pg.AlterTableType_AT_ForceRowSecurity
 		return true, nil
+	case pg.AlterTableType_AT_ReplicaIdentity:
+		return x.setReplicaIdentity(c.Def.GetReplicaIdentityStmt()), nil
 	case pg.AlterTableType_AT_AddColumn:
 		return x.addColumn(c)
 	case pg.AlterTableType_AT_DropColumn:
@@ -221,7 +223,7 @@ func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 	case pg.AlterTableType_AT_AddIdentity, pg.AlterTableType_AT_SetIdentity, pg.AlterTableType_AT_DropIdentity:
 		return x.identityCommand(c)
 	case pg.AlterTableType_AT_SetStatistics, pg.AlterTableType_AT_SetStorage, pg.AlterTableType_AT_SetCompression,
-		pg.AlterTableType_AT_ClusterOn, pg.AlterTableType_AT_DropCluster, pg.AlterTableType_AT_ReplicaIdentity:
+		pg.AlterTableType_AT_ClusterOn, pg.AlterTableType_AT_DropCluster:
 		return false, nil // about PostgreSQL's storage; no answer depends on it
 	case pg.AlterTableType_AT_EnableTrigAll, pg.AlterTableType_AT_EnableTrigUser, pg.AlterTableType_AT_DisableTrigAll, pg.AlterTableType_AT_DisableTrigUser,
 		pg.AlterTableType_AT_EnableTrig, pg.AlterTableType_AT_EnableAlwaysTrig, pg.AlterTableType_AT_EnableReplicaTrig, pg.AlterTableType_AT_DisableTrig:
@@ -230,6 +232,13 @@ func (x *alteration) command(c *pg.AlterTableCmd) (changed bool, err error) {
 		return false, x.a.defaultStorage("", c.Name)
 	}
 	return false, errs.SQL(codes.FeatureNotSupported, "ALTER TABLE ... %s is not supported", actionWord(c.Subtype))
+}
+
+// setReplicaIdentity reports whether it has changed the table. Whole rows include the columns of any index, so they serve for USING INDEX too.
+func (x *alteration) setReplicaIdentity(identity *pg.ReplicaIdentityStmt) bool {
+	was := x.rel.FullIdentity
+	x.rel.FullIdentity = x.rel.Kind == catalog.Table && (identity.IdentityType == "f" || identity.IdentityType == "i")
+	return was != x.rel.FullIdentity
 }
 
 // actionWord names a subcommand.
