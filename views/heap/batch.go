@@ -272,7 +272,7 @@ func (b *Batch) Commit() error {
 	// pruneUndo may add the deletion of obsolete undo records to the batch. floor is the Position up to which they are gone after the commit.
 	floor, failure := b.pruneUndo()
 	if err = cmp.Or(err, failure); err == nil && b.spilled == nil {
-		err = b.applyInMemory(floor)
+		err = b.applyInMemory(floor.all)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

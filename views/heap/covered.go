@@ -136,6 +136,16 @@ func (s *Store) exciseUndo(floor delta.Position, missing map[string]int64) error
 	if err != nil {
 		return err
 	}
+	var f floors
+	if f.kept, err = readKept(s.db); err != nil {
+		return err
+	}
+	for rel, at := range f.kept {
+		f.kept[rel] = maxPosition(at, floor)
+	}
+	if err := s.db.Set(metaKept, f.encodeKept(), pebble.NoSync); err != nil {
+		return wrap("drop undo records", err)
+	}
 	return s.Flush()
 }
 

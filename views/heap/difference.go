@@ -69,7 +69,7 @@ func (s *Store) isUnchanged(rel delta.RelationID, from, to delta.Position) bool 
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	isValidRange := !to.Less(from) && !s.mu.position.Less(to)
-	isTracked := !from.Less(s.mu.floor) && !from.Less(s.mu.openedAt)
+	isTracked := !from.Less(s.mu.floor.of(rel)) && !from.Less(s.mu.openedAt)
 	return isValidRange && isTracked && !from.Less(s.mu.lastChange[rel])
 }
 
@@ -90,7 +90,7 @@ func (s *Snapshot) Writes(rel delta.RelationID, from, to delta.Position, fn func
 	case s.pos.Less(to):
 		return errs.New(errs.Invalid, "heap: changes up to %v, but the store is at %v", to, s.pos)
 	}
-	if err := s.checkUndoRetained(from); err != nil {
+	if err := s.checkUndoRetained(rel, from); err != nil {
 		return err
 	}
 	var pebbleKey []byte
@@ -125,7 +125,7 @@ func (s *Snapshot) RowsAt(rel delta.RelationID, at delta.Position, fn func(key, 
 	defer func() { err = errors.Join(err, it.Close()) }()
 	more := it.Next()
 	if at.Less(s.pos) {
-		if err := s.checkUndoRetained(at); err != nil {
+		if err := s.checkUndoRetained(rel, at); err != nil {
 			return err
 		}
 		if err := s.checkNotErased(metaRowsFrom, rel, at); err != nil {

@@ -22,7 +22,7 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	if err != nil {
 		return err
 	}
-	if err := snap.checkUndoRetained(from); err != nil {
+	if err := snap.checkUndoRetained(rel, from); err != nil {
 		return err
 	}
 	if err := snap.checkNotErased(metaChangesFrom, rel, from); err != nil || !from.Less(snap.pos) {

@@ -33,7 +33,7 @@ func (s *Snapshot) CheckPast(pos delta.Position) error {
 	if s.pos.Less(pos) {
 		return errs.New(errs.Invalid, "heap: position %v is after the snapshot's, %v", pos, s.pos)
 	}
-	return s.checkUndoRetained(pos)
+	return s.checkUndoRetained(marksRelation, pos) // Each relation is checked when it is read.
 }
 
 // past turns the snapshot base into a snapshot of the earlier Position at. It holds the earlier values of the rows that have changed in
@@ -76,8 +76,7 @@ func (p *past) relation(rel delta.RelationID) (rows earlierRows, _ error) {
 	if err != nil {
 		return rows, err
 	}
-	// AsOf has checked this for p.base. But snapshotFor may have returned a later snapshot, from which more undo records have been removed.
-	if err := of.checkUndoRetained(p.at); err != nil {
+	if err := of.checkUndoRetained(rel, p.at); err != nil {
 		return rows, err
 	}
 	// An erasure may have deleted the undo records that the read needs. That error gets the SQLSTATE of "snapshot too old".

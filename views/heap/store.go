@@ -112,10 +112,11 @@ type Store struct {
 		openedAt   delta.Position
 		// background has, for each relation, the background batches that are still running or have failed, oldest first.
 		background map[delta.RelationID][]*Background
-		// wantedFloor is the Position below which nobody needs undo records, as SetUndoFloor has last declared. floor is the Position up to which
-		// undo records have actually been removed.
-		wantedFloor, floor delta.Position
-		failed             error // the error of a failed commit, after which memory and disk may disagree
+		// wanted says below which Positions nobody needs undo records, as SetUndoFloor and KeepUndo have last declared. floor says up to which
+		// they have actually been removed. No kept record up to inlined is in a file.
+		wanted, floor floors
+		inlined       delta.Position
+		failed        error // the error of a failed commit, after which memory and disk may disagree
 	}
 
 	// buffers is a pool of *undoBuffers, which batches reuse.
@@ -234,7 +235,7 @@ func (s *Store) load() error {
 	positions := map[string]*delta.Position{
 		string(metaPosition): &s.mu.complete,
 		string(metaNewest):   &s.mu.position,
-		string(metaFloor):    &s.mu.floor,
+		string(metaFloor):    &s.mu.floor.all,
 	}
 	for key, p := range positions {
 		b, found, err := s.get(nil, []byte(key))
@@ -249,7 +250,10 @@ func (s *Store) load() error {
 	}
 	// Only a batch on which SetComplete was called writes metaNewest, so it may be missing or older than metaPosition.
 	s.mu.position = maxPosition(s.mu.position, s.mu.complete)
-	s.mu.wantedFloor, s.mu.openedAt = s.mu.floor, s.mu.position
+	if s.mu.floor.kept, err = readKept(s.db); err != nil {
+		return err
+	}
+	s.mu.wanted, s.mu.openedAt = s.mu.floor, s.mu.position
 	if err := errors.Join(s.loadAhead(), s.loadOmissions()); err != nil {
 		return err
 	}
@@ -328,7 +332,13 @@ func (s *Store) DurablePosition() delta.Position {
 
 // Flush makes every committed batch durable. It gives up if the disk keeps refusing writes; recovery then replays the unflushed batches from
 // the log. It also removes the files of undo records (undofile.go) that no reader needs any more.
-func (s *Store) Flush() error { return wrap("flush", s.retireUndo(s.findExpiredUndo(), s.db.Flush)) }
+func (s *Store) Flush() error {
+	expired, err := s.findExpiredUndo()
+	if err != nil {
+		return wrap("flush", err)
+	}
+	return wrap("flush", s.retireUndo(expired, s.db.Flush))
+}
 
 // Close flushes and closes the store. All snapshots, iterators and batches must be closed first.
 func (s *Store) Close() error {

@@ -23,8 +23,8 @@ import (
 func (s *Store) SetUndoFloor(pos delta.Position) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.wantedFloor.Less(pos) {
-		s.mu.wantedFloor = pos
+	if s.mu.wanted.all.Less(pos) {
+		s.mu.wanted.all = pos
 	}
 }
 
@@ -32,27 +32,29 @@ func (s *Store) SetUndoFloor(pos delta.Position) {
 func (s *Store) UndoFloor() delta.Position {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.mu.wantedFloor
+	return s.mu.wanted.all
 }
 
 // lightUndoShare lowers the threshold for removing undo records under a light load. Once Options.UndoBatch/lightUndoShare records have been
 // written, a removal is scheduled for the moment when no reader needs any of those records.
 const lightUndoShare = 50
 
-// pruneUndo makes the batch delete the undo records up to the floor, which is the oldest Position that readers need. It returns the Position
+// pruneUndo makes the batch delete the undo records up to the floor, which is the oldest Position that readers need. It returns the Positions
 // up to which records are deleted once the batch has committed. Pebble copes best with few, wide range deletions, so pruneUndo deletes only
-// in three cases:
+// in four cases:
 //   - Many records have been written since the last deletion.
 //   - The floor has passed the records that the last deletion had to leave.
 //   - A file of undo records outside Pebble can be freed.
-func (b *Batch) pruneUndo() (floor delta.Position, err error) {
+//   - A relation is no longer kept (kept.go).
+func (b *Batch) pruneUndo() (floor floors, err error) {
 	s := b.store
 	s.mu.RLock()
-	wanted, floor := s.mu.wantedFloor, s.mu.floor
+	next, floor := s.mu.wanted, s.mu.floor
 	s.mu.RUnlock()
-	if b.pos.Less(wanted) {
-		wanted = b.pos
+	if b.pos.Less(next.all) {
+		next.all = b.pos
 	}
+	wanted, isReleased := next.all, next.releasesAnyOf(floor)
 	// A light load takes hours to reach Options.UndoBatch, and every compaction would rewrite the records meanwhile. A removal is therefore
 	// scheduled after far fewer records.
 	if s.leftoverUndoThrough.IsZero() && s.undoWritten > s.opts.UndoBatch/lightUndoShare {
@@ -64,27 +66,15 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	leftoversExpired := !s.leftoverUndoThrough.IsZero() && !wanted.Less(s.leftoverUndoThrough)
 	// Only a batch from Begin, which has no owners, removes records. It must not have spilled to disk, because such a batch has already
 	// entered Pebble at this point.
-	if b.spilled != nil || b.owners != nil || !floor.Less(wanted) {
+	if b.spilled != nil || b.owners != nil || !floor.all.Less(wanted) && !isReleased {
 		return floor, nil
 	}
-	isDue := manyWritten || leftoversExpired || s.freesUndoFile(floor, wanted)
+	isDue := manyWritten || leftoversExpired || isReleased || s.freesUndoFile(floor.all, wanted)
 	if !isDue {
 		return floor, nil
 	}
-	for rel := range s.undoRelations {
-		lo, kept := appendPrefix(nil, spaceUndo, rel), nextPosition(wanted)
-		// The state at exactly the Position wanted stays readable, so the Mark that says so must not be deleted.
-		if rel == marksRelation {
-			kept = wanted
-		}
-		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, kept, nil), nil); err != nil {
-			return floor, wrap("prune", err)
-		}
-	}
-	if err := b.b.Set(metaFloor, wanted.AppendBinary(nil), nil); err != nil {
-		return floor, wrap("prune", err)
-	}
-	if err := b.pruneAhead(wanted); err != nil {
+	next = floor.raisedTo(next)
+	if err := errors.Join(b.deleteUndo(next), b.pruneAhead(wanted)); err != nil {
 		return floor, wrap("prune", err)
 	}
 	// This removal leaves the records between the floor and the batch's Position. leftoverUndoThrough schedules a later removal for them.
@@ -93,19 +83,34 @@ func (b *Batch) pruneUndo() (floor delta.Position, err error) {
 	} else if leftoversExpired {
 		s.leftoverUndoThrough = delta.Position{}
 	}
-	return wanted, nil
+	return next, nil
+}
+
+// deleteUndo makes the batch delete the undo records up to some floors, and store those.
+func (b *Batch) deleteUndo(f floors) error {
+	for rel := range b.store.undoRelations {
+		lo, kept := appendPrefix(nil, spaceUndo, rel), nextPosition(f.of(rel))
+		// The state at exactly the floor stays readable, so the Mark that says so must not be deleted.
+		if rel == marksRelation {
+			kept = f.of(rel)
+		}
+		if err := b.b.DeleteRange(lo, appendUndoKey(nil, rel, kept, nil), nil); err != nil {
+			return err
+		}
+	}
+	return errors.Join(b.b.Set(metaFloor, f.all.AppendBinary(nil), nil), b.b.Set(metaKept, f.encodeKept(), nil))
 }
 
 // raiseFloor notes that a commit has deleted the undo records up to floor, and stops tracking the relations that have no records left. The
 // caller holds mu and undoFiles.committing.
-func (s *Store) raiseFloor(floor delta.Position) {
-	if s.mu.floor == floor {
+func (s *Store) raiseFloor(floor floors) {
+	if s.mu.floor.all == floor.all && len(s.mu.floor.kept) == len(floor.kept) && !floor.releasesAnyOf(s.mu.floor) {
 		return
 	}
 	s.mu.floor = floor
 	for rel, last := range s.mu.lastChange {
 		// The pseudo-relation of the marks, which list the readable Positions, stays tracked because it keeps its record at floor.
-		if rel != marksRelation && !floor.Less(last) {
+		if rel != marksRelation && !floor.of(rel).Less(last) {
 			delete(s.undoRelations, rel)
 			delete(s.mu.lastChange, rel)
 		}
@@ -142,7 +147,7 @@ func (s *Snapshot) Appends(rel delta.RelationID, fn func(pos delta.Position, row
 			if rows > 0 && !fn(current, rows) {
 				return nil
 			}
-			if s.checkUndoRetained(pos) != nil {
+			if s.checkUndoRetained(rel, pos) != nil {
 				return nil
 			}
 			current, rows = pos, 0
@@ -239,17 +244,20 @@ func (s *Snapshot) CheckUndo(ctx context.Context, rel delta.RelationID) (err err
 	return cmp.Or(wrap("read undo", it.Close()), err)
 }
 
-// checkUndoRetained returns NotFound unless the snapshot's undo records reach back to pos.
-func (s *Snapshot) checkUndoRetained(pos delta.Position) error {
+// checkUndoRetained returns NotFound unless the snapshot's undo records of a relation reach back to pos.
+func (s *Snapshot) checkUndoRetained(rel delta.RelationID, pos delta.Position) error {
 	b, found, err := get(s.s, nil, metaFloor)
 	if err != nil || !found {
 		return err
 	}
-	floor, err := delta.DecodePosition(b)
-	if err != nil {
+	var f floors
+	if f.all, err = delta.DecodePosition(b); err != nil || !pos.Less(f.all) {
 		return err
 	}
-	if pos.Less(floor) {
+	if f.kept, err = readKept(s.s); err != nil {
+		return err
+	}
+	if floor := f.of(rel); pos.Less(floor) {
 		return errs.New(errs.NotFound, "history thinned: the rows at position %v are no longer kept, only those from %v on", pos, floor).
 			WithHint("Read from the current state, or restore a backup that reaches back further.")
 	}

@@ -130,14 +130,19 @@ func (s *Store) freesUndoFile(floor, raised delta.Position) bool {
 	return false
 }
 
-// findExpiredUndo returns the files of undo records that are obsolete, because pruneUndo has deleted all Pebble entries that refer to them.
-// It first finishes the file that is being written.
-func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
-	files := s.sealUndo()
+// findExpiredUndo returns the files of undo records that are obsolete, because no Pebble entry refers to them any more. It first finishes the
+// file that is being written.
+func (s *Store) findExpiredUndo() (map[undoFileID]undoExtent, error) {
 	s.mu.RLock()
-	defer s.mu.RUnlock()
-	maps.DeleteFunc(files, func(_ undoFileID, e undoExtent) bool { return s.mu.floor.Less(e.Last) })
-	return files
+	floor := s.mu.floor
+	s.mu.RUnlock()
+	files := s.sealUndo()
+	expired := maps.Clone(files)
+	maps.DeleteFunc(expired, func(_ undoFileID, e undoExtent) bool { return floor.all.Less(e.Last) })
+	if len(expired) == 0 {
+		return nil, nil
+	}
+	return expired, s.inlineKept(floor, files)
 }
 
 // drainUndoFiles copies the blocks that are still in use from all files of undo records into Pebble. It returns those files, to which no
@@ -145,20 +150,20 @@ func (s *Store) findExpiredUndo() map[undoFileID]undoExtent {
 func (s *Store) drainUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
 	files = s.sealUndo()
 	for from := []byte{spaceUndo}; len(files) > 0 && from != nil && err == nil; {
-		from, err = s.inlineUndo(files, from)
+		from, err = s.inlineUndo(files, from, []byte{spaceUndo + 1})
 		err = cmp.Or(err, ctx.Err())
 	}
 	return files, err
 }
 
 // inlineUndo replaces references to blocks of undo records in the given files by the blocks themselves. It handles a limited number of Pebble
-// entries, starting at the key from, and returns the key at which to continue, or nil at the end. It holds the commit lock, because it could
+// entries between the keys from and to, and returns the key at which to continue, or nil at the end. It holds the commit lock, because it could
 // otherwise write back a block that a concurrent commit has just deleted.
-func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from []byte) (next []byte, err error) {
+func (s *Store) inlineUndo(files map[undoFileID]undoExtent, from, to []byte) (next []byte, err error) {
 	const entriesAtOnce, bytesAtOnce = 4096, 1 << 20
 	s.undoFiles.committing.Lock()
 	defer s.undoFiles.committing.Unlock()
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{spaceUndo + 1}})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return nil, err
 	}

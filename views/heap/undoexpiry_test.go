@@ -36,7 +36,7 @@ func TestUndoOfALightLoadFollowsTheFloor(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	kept := int(last - s.mu.floor.Sequence)
+	kept := int(last - s.mu.floor.all.Sequence)
 	if kept > 5*window || len(s.undoRelations) != kept || len(s.mu.lastChange) != kept {
 		t.Errorf("%d appends are kept, of %d and %d relations", kept, len(s.undoRelations), len(s.mu.lastChange))
 	}

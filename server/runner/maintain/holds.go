@@ -11,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/server/runner/view"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/version"
 )
 
 // Old log records and undo records (previous values of rows) can be removed only when nobody needs them. views.Holders is the registry of
@@ -67,8 +68,23 @@ func (c *source) moveWindow(start time.Time) {
 	c.raiseUndoFloor()
 }
 
+// raiseUndoFloor lets the stores discard the undo records that no holder needs. A hold on one relation keeps only that relation's.
 func (c *source) raiseUndoFloor() {
-	floor, _ := c.o.Holders.Floor(views.UndoRecords, 0)
+	tables, materialized := map[delta.RelationID]log.Position{}, map[delta.RelationID]log.Position{}
+	var floor log.Position
+	for _, h := range slices.Backward(c.o.Holders.Find(views.UndoRecords, 0)) { // The oldest hold comes last, and so counts.
+		rel, exists := c.o.Catalog.Current().ByID(h.Relation)
+		switch {
+		case h.Relation == 0:
+			floor = h.After
+		case exists && rel.Kind == catalog.MaterializedView:
+			materialized[rel.ID], materialized[version.Failures] = h.After, h.After
+		default:
+			tables[h.Relation] = h.After
+		}
+	}
+	c.o.Tables.KeepUndo(tables, false)
+	c.o.Views.KeepUndo(materialized, true)
 	c.o.Tables.SetUndoFloor(floor)
 	c.o.Views.SetUndoFloor(floor)
 }
