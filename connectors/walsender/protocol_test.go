@@ -266,19 +266,34 @@ func (c *movingClock) Now() time.Time { return time.Now().Add(time.Duration(c.ah
 func TestSlotKeepsHistoryUpToItsBound(t *testing.T) {
 	t.Parallel()
 	var now movingClock
-	server := nodetest.StartWith(t, node.Config{Data: t.TempDir(), MaxSlotLag: 24 * time.Hour, Log: broker.Options{Clock: &now}})
+	server := nodetest.StartWith(t, node.Config{Data: t.TempDir(), History: time.Minute, MaxSlotLag: 24 * time.Hour, Log: broker.Options{Clock: &now},
+		Spill: node.Spill{CheckpointInterval: 20 * time.Millisecond}})
 	db := server.Connect(t)
 	nodetest.Exec(t, db, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE events (n int) WITH (append_only, retention = '1 minute')", "CREATE TABLE other (n int)",
-		"CREATE PUBLICATION pub FOR TABLE t, events", createSlot, "INSERT INTO t VALUES (1)", "DELETE FROM t", "INSERT INTO events VALUES (5)")
+		"CREATE MATERIALIZED VIEW counted AS SELECT count(*) FROM t", "CREATE PUBLICATION pub FOR TABLE t, events, counted", createSlot,
+		"INSERT INTO t VALUES (1)", "TABLE counted", "DELETE FROM t", "TABLE counted", "INSERT INTO events VALUES (5)", "INSERT INTO other VALUES (0)")
+	written := server.Node.Log.End()
 	const holds = "SELECT relation, keeps FROM miracledb_history_holds WHERE holder = 'slots' ORDER BY 1"
 	pass := func(d time.Duration) {
 		now.ahead.Add(int64(d))
 		nodetest.Exec(t, db, "INSERT INTO other VALUES (1)", "CHECKPOINT")
 	}
 	pass(12 * time.Hour)
-	nodetest.Expect(t, db, holds, "events|expiring rows\nt|undo records")
+	nodetest.Until(t, "the history of another table to be removed", func() bool {
+		for range 5 {
+			nodetest.Exec(t, db, "INSERT INTO other SELECT generate_series(1, 500)")
+		}
+		pass(time.Minute)
+		v, err := server.Node.Versions.Acquire(t.Context(), server.Node.Log.End())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = v.Release() }()
+		return v.Value.Tables.CheckPast(written) != nil
+	})
+	nodetest.Expect(t, db, holds, "counted|undo records\nevents|expiring rows\nt|undo records")
 	c := connect(t, server, "miracledb").start(t, 0)
-	c.expect(t, "+t(1)", "-t(1)", "+events(5)")
+	c.expect(t, "+t(1) -counted(0) +counted(1)", "-t(1) -counted(1) +counted(0)", "+events(5)")
 	c.finish(t, 0)
 
 	pass(13 * time.Hour)

@@ -28,7 +28,7 @@ import (
 //   - <!-- test: repeat --> just before a ```console block runs its commands again, for a minute, until they succeed and print what is shown;
 //   - <!-- test: one shell --> just before a page's first block runs all its commands in one shell, and starts no server: see newShellReader.
 //
-// Default ports, bin/miracledb and /tmp are the test's own. $SOURCE is a PostgreSQL with testdata/source.sql.
+// Default ports, bin/miracledb and /tmp are the test's own. $SOURCE and $TARGET are a PostgreSQL with testdata/source.sql.
 func TestCommands(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts servers and clients")
@@ -68,12 +68,12 @@ func runPage(t *testing.T, bin string, found []block) {
 		// The page's one server has the default addresses.
 		r.run(t, found[0].file, command{text: "export MIRACLEDB_KAFKA=127.0.0.1:9092 MIRACLEDB_PG=127.0.0.1:5432 MIRACLEDB_HTTP=127.0.0.1:8080; export PGPORT=${MIRACLEDB_PG#*:}"})
 	}
-	if slices.ContainsFunc(found, func(b block) bool { return strings.Contains(b.text, "$SOURCE") }) {
+	if slices.ContainsFunc(found, func(b block) bool { return strings.Contains(b.text, "$SOURCE") || strings.Contains(b.text, "$TARGET") }) {
 		dsn := testenv.Postgres(t, "wal_level=logical")
 		if out, err := exec.Command("psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", "testdata/source.sql", dsn).CombinedOutput(); err != nil {
 			t.Fatalf("filling the source: %v\n%s", err, out)
 		}
-		r.env = append(r.env, "SOURCE="+dsn)
+		r.env = append(r.env, "SOURCE="+dsn, "TARGET="+dsn)
 	}
 	for _, b := range found {
 		if b.lang == "sh" {

@@ -88,7 +88,7 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 		return err
 	}
 	if st.Create && !p.Active() {
-		s.notice(codes.SuccessfulCompletion, "publication %q sends nothing until it has the option \"topic\" or \"webhook\"", name)
+		s.notice(codes.SuccessfulCompletion, "publication %q has no option \"topic\" or \"webhook\", so only subscribers get its changes", name)
 	}
 	if err := checkTypes(&p); err != nil {
 		return err
