@@ -40,13 +40,13 @@ func (p *Publisher) SettleDeadLetters(ctx context.Context, pub *catalog.Publicat
 	if err := p.ledger.load(ctx); err != nil {
 		return 0, err
 	}
-	at, out, size := p.ledger.get(pub.ID), newOutput(), 0
+	at, out := p.ledger.get(pub.ID), newOutput()
 	if at.DeadTopic != dead.ID.String() {
 		at.DeadTopic, at.DeadOffset = dead.ID.String(), 0
 	}
 	commit := func() error {
 		err := p.ledger.commit(ctx, term.Log, out, map[delta.RelationID]*progress{pub.ID: &at})
-		out, size = newOutput(), 0
+		out = newOutput()
 		return err
 	}
 	headers := recordHeaders(pub)
@@ -61,10 +61,9 @@ func (p *Publisher) SettleDeadLetters(ctx context.Context, pub *catalog.Publicat
 		}
 		n, at.Settled, at.DeadOffset = n+1, min(at.Settled+1, at.Dead), r.Offset+1
 		if replay {
-			out.add(log.Partition{Topic: queue.ID}, r.Key, r.Value, headers...)
-			size += len(r.Value)
+			out.add(log.Partition{Topic: queue.ID}, r.Key, r.Value, slices.Concat(headers, requestHeaders(r))...)
 		}
-		if size < replayBytes {
+		if out.size < replayBytes {
 			return nil
 		}
 		return commit()

@@ -19,7 +19,8 @@
 // (rewrite.go), or the new member compares its relation with what the topic has (reconcile.go). sql/schemachange chooses.
 //
 // A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the removal of
-// old history. Records that the endpoint does not accept go to a topic of dead letters (deadletters.go).
+// old history. Records that the endpoint does not accept go to a topic of dead letters (deadletters.go). A record has the body and the
+// headers of its request (request.go).
 //
 // A publication with format = 'iceberg' has an exporter (export.go) instead of a writer. Its tables know their own Positions, so its stored
 // progress only lets the rows of streams expire.

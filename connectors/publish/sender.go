@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -41,7 +42,17 @@ func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, add
 		if err != nil {
 			return err
 		}
+		if err := checkNewHost(pub, e, u); err != nil {
+			return err
+		}
 		e.URL, pub.Options["webhook"] = address, u.Scheme+"://"+u.Host
+	}
+	if authorization, given := pub.Options["authorization"]; given {
+		delete(pub.Options, "authorization")
+		if err := webhook.CheckAuthorization(authorization); err != nil {
+			return err
+		}
+		e.Authorization = authorization
 	}
 	if secret, given := pub.Options["secret"]; given {
 		delete(pub.Options, "secret")
@@ -55,6 +66,18 @@ func (p *Publisher) Configure(pub *catalog.Publication, e *catalog.Endpoint, add
 		}
 	}
 	return nil
+}
+
+// checkNewHost refuses to send a stored authorization to another origin, which would reveal it to whoever may alter the publication.
+func checkNewHost(pub *catalog.Publication, e *catalog.Endpoint, next *url.URL) error {
+	if _, given := pub.Options["authorization"]; given || e.Authorization == "" {
+		return nil
+	}
+	if was, err := url.Parse(e.URL); err == nil && was.Scheme == next.Scheme && strings.EqualFold(was.Host, next.Host) {
+		return nil
+	}
+	return errs.SQL(codes.InvalidParameterValue, "the \"authorization\" of publication %q is for another scheme, host or port", pub.Name).
+		WithHint("Set \"authorization\" in the same statement. '' removes it.")
 }
 
 // duration reads an option that is an interval. It returns 0 unless the interval is between 1 millisecond and 1 hour.
@@ -78,6 +101,8 @@ type sender struct {
 	progress  progress
 	batch     []record.Record
 	size      int // of the batch's values
+	// headers are the requestHeaders that all records of the batch have.
+	headers []record.Header
 	// epoch is the epoch of the Position of the batch's last change.
 	epoch uint32
 }
@@ -96,7 +121,7 @@ func (j *job) send(ctx context.Context) error {
 	if len(endpoint.Key) > 0 {
 		keys.Shared = append(keys.Shared, endpoint.Key)
 	}
-	client, err := webhook.New(j.o.Hosts, endpoint.URL, keys, duration(pub, "timeout"))
+	client, err := webhook.New(j.o.Hosts, webhook.Endpoint{Address: endpoint.URL, Keys: keys, Authorization: endpoint.Authorization}, duration(pub, "timeout"))
 	if err != nil {
 		return err
 	}
@@ -116,7 +141,7 @@ func (j *job) send(ctx context.Context) error {
 		if err := j.term.Confirm(ctx); err != nil {
 			return err
 		}
-		err := client.Post(ctx, m.ID, m.Payload)
+		err := client.Post(ctx, m.ID, httpHeader(s.headers), m.Payload)
 		if ctx.Err() == nil {
 			j.report(&j.sendFault, err)
 		}
@@ -161,10 +186,17 @@ func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
 		if r.Value == nil || !isForWebhook(r, s.publication) {
 			return nil
 		}
+		headers := requestHeaders(r)
+		isSame := func(a, b record.Header) bool { return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value) }
+		if len(s.batch) > 0 && !slices.EqualFunc(headers, s.headers, isSame) {
+			if err := s.deliver(ctx); err != nil {
+				return err
+			}
+		}
 		at, _ := delta.ParsePosition(string(r.Headers[0].Value)) // see recordHeaders
-		s.epoch = at.Epoch
+		s.epoch, s.headers = at.Epoch, headers
 		s.batch = append(s.batch, record.Record{Offset: r.Offset, Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)})
-		if s.size += len(r.Value); len(s.batch) < s.batchSize && s.size < requestBytes && next != s.progress.BatchEnd {
+		if s.size += len(r.Value); s.sendsArray() && len(s.batch) < s.batchSize && s.size < requestBytes && next != s.progress.BatchEnd {
 			return nil
 		}
 		return s.deliver(ctx)
@@ -179,6 +211,11 @@ func (s *sender) catchUp(ctx context.Context, topic log.Topic) error {
 	return err
 }
 
+// sendsArray reports whether the body of the batch's request is an array of its values.
+func (s *sender) sendsArray() bool {
+	return s.batchSize > 1 && !slices.ContainsFunc(s.headers, isBodyHeader)
+}
+
 // deliver sends the batch, or stores it as dead letters, and stores the offset after it.
 func (s *sender) deliver(ctx context.Context) error {
 	batch := s.batch
@@ -188,7 +225,7 @@ func (s *sender) deliver(ctx context.Context) error {
 	if s.epoch > 1 { // after a restore, other changes get the same offsets
 		m.ID += fmt.Sprintf("_%d", s.epoch)
 	}
-	if s.batchSize > 1 {
+	if s.sendsArray() {
 		m.Payload = []byte{'['}
 		for _, r := range batch {
 			m.Payload = append(append(m.Payload, r.Value...), ',')
@@ -204,9 +241,10 @@ func (s *sender) deliver(ctx context.Context) error {
 	err := s.route.Deliver(ctx, m, func(reason string) error {
 		dead, err := s.o.findDestination(s.publication, s.publication.Option("dead_letter_topic"))
 		out, counter = newOutput(), &s.progress.Dead
+		own := []record.Header{{Key: []byte(errorHeader), Value: []byte(reason)}, {Key: []byte(webhookHeader), Value: webhookID(s.publication)}}
+		headers := append(own, s.headers...)
 		for _, r := range batch {
-			out.add(log.Partition{Topic: dead.ID}, r.Key, r.Value, record.Header{Key: []byte(errorHeader), Value: []byte(reason)},
-				record.Header{Key: []byte(webhookHeader), Value: webhookID(s.publication)})
+			out.add(log.Partition{Topic: dead.ID}, r.Key, r.Value, headers...)
 		}
 		return err
 	})

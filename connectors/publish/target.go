@@ -372,6 +372,9 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 		return err
 	}
 	headers, err := t.headersOf(c)
+	if err == nil && t.publication.Endpoint != "" {
+		headers, err = t.completeRequest(c, headers)
+	}
 	if err != nil {
 		return rowFault{err}
 	}

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -27,17 +28,24 @@ const (
 // ErrGone is the answer 410, with which an endpoint asks the sender to stop.
 var ErrGone = errors.New("the webhook answered 410 Gone, and gets no more requests until the publication is altered or the server restarts")
 
-// Client posts to one address.
+// Endpoint is where requests go, and how they authenticate. All of it is secret.
+type Endpoint struct {
+	Address string
+	Keys    Keys
+	// Authorization is the value of that header, or "" for none.
+	Authorization string
+}
+
+// Client posts to one endpoint.
 type Client struct {
-	address   string
-	keys      Keys
+	endpoint  Endpoint
 	http      http.Client
 	notBefore time.Time
 }
 
 // New makes a client; the caller closes it. Errors: those of Hosts.Allow.
-func New(hosts Hosts, address string, keys Keys, timeout time.Duration) (*Client, error) {
-	if _, err := hosts.Allow(address); err != nil {
+func New(hosts Hosts, e Endpoint, timeout time.Duration) (*Client, error) {
+	if _, err := hosts.Allow(e.Address); err != nil {
 		return nil, err
 	}
 	redirect := func(next *http.Request, via []*http.Request) error {
@@ -46,22 +54,34 @@ func New(hosts Hosts, address string, keys Keys, timeout time.Duration) (*Client
 			return http.ErrUseLastResponse
 		}
 		next.Header.Del("Referer")
+		if !strings.EqualFold(next.URL.Host, via[0].URL.Host) { // net/http would pass it to a subdomain, and to another port.
+			next.Header.Del("Authorization")
+		}
 		_, err := hosts.Allow(next.URL.String())
 		return err
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: 30 * time.Second, MaxResponseHeaderBytes: maxAnswer}
-	return &Client{address: address, keys: keys, http: http.Client{Transport: transport, Timeout: timeout, CheckRedirect: redirect}}, nil
+	return &Client{endpoint: e, http: http.Client{Transport: transport, Timeout: timeout, CheckRedirect: redirect}}, nil
 }
 
-// Post sends a JSON body once. Only a status of 2xx is a success.
-func (c *Client) Post(ctx context.Context, id string, body []byte) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.address, bytes.NewReader(body))
+// Post sends a message once. Only a status of 2xx is a success. A header that CheckHeader refuses is an error.
+func (c *Client) Post(ctx context.Context, id string, header http.Header, body []byte) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.endpoint.Address, bytes.NewReader(body))
 	if err != nil {
 		return c.explain(err)
 	}
 	timestamp := strconv.FormatInt(time.Now().Unix(), 10)
-	request.Header = http.Header{"Content-Type": {"application/json"}, "User-Agent": {"MiracleDB"}, "Webhook-Id": {id}, "Webhook-Timestamp": {timestamp}}
-	if signature := c.keys.sign(id, timestamp, body); signature != "" {
+	request.Header = http.Header{"User-Agent": {"MiracleDB"}, "Webhook-Id": {id}, "Webhook-Timestamp": {timestamp}}
+	for name, values := range header {
+		if err := CheckHeader(name, strings.Join(values, ",")); err != nil {
+			return err
+		}
+		request.Header[http.CanonicalHeaderKey(name)] = values
+	}
+	if c.endpoint.Authorization != "" {
+		request.Header.Set("Authorization", c.endpoint.Authorization)
+	}
+	if signature := c.endpoint.Keys.sign(id, timestamp, body); signature != "" {
 		request.Header.Set("Webhook-Signature", signature)
 	}
 	answer, err := c.http.Do(request)

@@ -15,12 +15,12 @@ import (
 // has the unspecified address: a request that bypasses the proxy still stays on this machine, and reaches the same listener.
 func TestProxyOfTheEnvironment(t *testing.T) {
 	if endpoint := os.Getenv("WEBHOOK_TEST_ENDPOINT"); endpoint != "" {
-		c, err := New(Hosts{"0.0.0.0"}, endpoint, Keys{}, time.Minute)
+		c, err := New(Hosts{"0.0.0.0"}, Endpoint{Address: endpoint}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		if err := c.Post(t.Context(), "1", []byte("{}")); err != nil {
+		if err := c.Post(t.Context(), "1", nil, []byte("{}")); err != nil {
 			t.Fatal(err)
 		}
 		return

@@ -61,6 +61,22 @@ func TestSeveralKeys(t *testing.T) {
 	}
 }
 
+func TestHeadersOfAMessage(t *testing.T) {
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("a request has %q", r.Header) }))
+	defer receiver.Close()
+	client, err := New(Hosts{receiver.Listener.Addr().String()}, Endpoint{Address: receiver.URL}, time.Minute)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for name, value := range map[string]string{"a": "hush\r\nb: c", "b": "hush\x00", "a b": "hush", "": "hush", ":path": "hush", "é": "hush", "host": "hush", "TE": "hush",
+		"content-length": "1", "Transfer-Encoding": "chunked", "proxy-authorization": "hush", "AUTHORIZATION": "hush", "webhook-signature": "hush"} {
+		if err := client.Post(t.Context(), "1", http.Header{name: {value}}, nil); err == nil || !strings.Contains(err.Error(), "HTTP header") || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%q: %v", name, err)
+		}
+	}
+}
+
 func TestRetryAfter(t *testing.T) {
 	for header, want := range map[string]time.Duration{"30": 30 * time.Second, "-1": 0, "soon": 0, "4000000000": time.Hour, "Fri, 31 Dec 9999 23:59:59 GMT": time.Hour} {
 		if got := retryAfter(header); got != want {
@@ -73,13 +89,20 @@ func TestRedirects(t *testing.T) {
 	var calls atomic.Int32
 	second := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
-		if body, _ := io.ReadAll(r.Body); string(body) != "{}" || r.Referer() != "" {
-			t.Errorf("body %q, referer %q", body, r.Referer())
+		if body, _ := io.ReadAll(r.Body); string(body) != "{}" || r.Referer() != "" || r.Header.Get("Authorization") != "" {
+			t.Errorf("body %q, headers %q", body, r.Header)
 		}
 	}))
 	defer second.Close()
 	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, _ := strconv.Atoi(r.URL.RawQuery)
+		if r.Header.Get("Authorization") != "Bearer hush" {
+			t.Errorf("%s has the headers %q", r.URL, r.Header)
+		}
+		if r.URL.Path == "/hush" {
+			http.Redirect(w, r, "/moved?"+r.URL.RawQuery, http.StatusPermanentRedirect)
+			return
+		}
 		http.Redirect(w, r, second.URL+"/hush", status)
 	}))
 	defer first.Close()
@@ -88,11 +111,11 @@ func TestRedirects(t *testing.T) {
 		hosts         Hosts
 		status, fault string
 	}{{both[:1], "307", "not in --webhook-hosts"}, {both, "302", "answered 302"}, {both, "307", ""}} {
-		client, err := New(c.hosts, first.URL+"/hush?"+c.status, Keys{}, time.Minute)
+		client, err := New(c.hosts, Endpoint{Address: first.URL + "/hush?" + c.status, Authorization: "Bearer hush"}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = client.Post(t.Context(), "1", []byte("{}"))
+		err = client.Post(t.Context(), "1", nil, []byte("{}"))
 		client.Close()
 		if arrived := calls.Swap(0) == 1; arrived != (c.fault == "") || arrived != (err == nil) || err != nil && (!strings.Contains(err.Error(), c.fault) || strings.Contains(err.Error(), "hush")) {
 			t.Errorf("%+v: arrived %v, %v", c, arrived, err)

@@ -20,7 +20,7 @@ var (
 	connection = regexp.MustCompile(`(?is)(\b(?:create|alter)` + gap + `subscription\b(?:"[^"]*"|/\*.*?\*/|--[^\n]*|[^;'])*?|\bconnection` + gap + `)(?:` + anyString + `)`)
 	// connectionAsName matches a connection string in double quotes.
 	connectionAsName = regexp.MustCompile(`(?is)(\bsubscription\b[^;']*?\bconnection` + gap + `)"[^"]*"?`)
-	webhookOption    = regexp.MustCompile(`(?is)([(,]` + gap + `"?(?:webhook|secret)\b"?` + gap + `=?` + gap + `)(?:` + anyString + `|(?:U&)?(?:"[^"]*"?)+|[^\s,)]+)`)
+	webhookOption    = regexp.MustCompile(`(?is)([(,]` + gap + `"?(?:webhook|secret|authori[sz]ation)\b"?` + gap + `=?` + gap + `)(?:` + anyString + `|(?:U&)?(?:"[^"]*"?)+|[^\s,)]+)`)
 )
 
 var publicationWord = regexp.MustCompile(`(?i)\bpublication\b`)

@@ -22,7 +22,8 @@ func TestRedactConnection(t *testing.T) {
 
 func TestRedactWebhook(t *testing.T) {
 	for _, option := range []string{`secret = 'hush'`, `"secret"='it''s hush'`, `SECRET /* a */ = E'\' hush'`, `secret = $x$ $$ hush $x$`, `secret = hush`,
-		`secret = "a hush"`, "secret = 'a'\n'hush'", `secret 'hush'`, `secret = 'hush`, `secret = U&'a hush'`, `webhook = 'https://example.com/hush', secret = 'hush'`} {
+		`secret = "a hush"`, "secret = 'a'\n'hush'", `secret 'hush'`, `secret = 'hush`, `secret = U&'a hush'`, `authorization = 'Bearer hush'`,
+		`"authorization"='Basic hush'`, `webhook = 'https://example.com/hush', secret = 'hush'`} {
 		if got := Redact("CREATE PUBLICATION p WITH (topic = 'kept', " + option + ")"); strings.Contains(got, "hush") || !strings.Contains(got, "'kept'") {
 			t.Errorf("%s: %s", option, got)
 		}

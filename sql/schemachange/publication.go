@@ -90,6 +90,10 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	if st.Create && !p.Active() {
 		s.notice(codes.SuccessfulCompletion, "publication %q sends nothing until it has the option \"topic\" or \"webhook\"", name)
 	}
+	changesRows := func(r *catalog.Relation) bool { return !sendsEvents(r) }
+	if p.Endpoint != "" && st.Options[catalog.ValueColumn] != "" && p.Publishes("delete") && slices.ContainsFunc(relations, changesRows) {
+		s.notice(codes.SuccessfulCompletion, "publication %q sends no request for a delete, because its bodies come from a column", name)
+	}
 	if err := checkTypes(&p); err != nil {
 		return err
 	}
@@ -97,7 +101,7 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	restart := slices.ContainsFunc([]string{"topic", "format", "types", "schemas", "decimals", "namespace"}, changed)
 	// The rows of a table get their new key by being sent again. Events are sent once, so they go on from where they are.
 	if changed(catalog.KeyOption) && (p.Publishes("update") || p.Publishes("delete")) {
-		restart = restart || slices.ContainsFunc(relations, func(r *catalog.Relation) bool { return !sendsEvents(r) })
+		restart = restart || slices.ContainsFunc(relations, changesRows)
 	}
 	if !restart && (slices.ContainsFunc(catalog.RecordOptions, changed) || !maps.Equal(p.Selections, old.Selections)) {
 		d.sendCommitted(ctx, s.snapshot().MembersOf(&p))
@@ -144,8 +148,8 @@ func (d *definer) defineRecords(p *catalog.Publication, st *plan.DefinePublicati
 		return errs.SQL(codes.InvalidParameterValue, "a publication FOR ALL TABLES cannot have options that name columns")
 	case hasWebhook && (routes || takesPartitionOrTime):
 		return errs.SQL(codes.InvalidParameterValue, "the queue of a webhook cannot take its topic, partition or timestamp from a column")
-	case p.Options[catalog.ValueColumn] != "" && (format != "json" || hasWebhook):
-		return errs.SQL(codes.InvalidParameterValue, "parameter %q sends a column as it is, so it cannot be combined with another format or a webhook", catalog.ValueColumn)
+	case p.Options[catalog.ValueColumn] != "" && format != "json" && !hasWebhook:
+		return errs.SQL(codes.InvalidParameterValue, "parameter %q sends a column as it is, so it cannot be combined with another format", catalog.ValueColumn)
 	}
 	return nil
 }
@@ -165,7 +169,7 @@ func checkTypes(p *catalog.Publication) error {
 func (d *definer) defineWebhook(ctx context.Context, p *catalog.Publication, given map[string]string) error {
 	o := &d.s.db.o
 	if p.Options["webhook"] == "" {
-		for _, name := range []string{"webhook", "secret", "dead_letter_topic", "batch_size", "max_attempts", "backoff", "timeout"} {
+		for _, name := range []string{"webhook", "secret", "authorization", "dead_letter_topic", "batch_size", "max_attempts", "backoff", "timeout"} {
 			if given[name] != "" {
 				return errs.SQL(codes.InvalidParameterValue, "parameter %q needs \"webhook\"", name)
 			}
@@ -173,6 +177,10 @@ func (d *definer) defineWebhook(ctx context.Context, p *catalog.Publication, giv
 		}
 		p.Endpoint = ""
 		return nil
+	}
+	// checkLevel sees neither the secret options, nor that a known option is new to webhooks.
+	if cmp.Or(given["authorization"], given[catalog.ValueColumn], given[catalog.HeadersColumn]) != "" && log.LevelOf(o.Log) < log.LevelExact {
+		return notUpgraded("a webhook with authorization, headers_column or value_column")
 	}
 	topic := TopicName("public", p.Name)
 	for name, preset := range map[string]string{"format": "debezium", "topic": topic + ".changes", "dead_letter_topic": topic + ".dead"} {

@@ -152,6 +152,11 @@ func (r *Records) resolveOptions() (err error) {
 			return errs.SQL(codes.DatatypeMismatch, "column %q named in %s has type %s, and must be %s", name, o.name, t, o.needs)
 		}
 	}
+	if r.Bare >= 0 && r.Publication.Option("batch_size") != "1" {
+		if c := r.Relation.Columns[r.Bare]; c.Type.OID != row.JSON && c.Type.OID != row.JSONB {
+			return errs.SQL(codes.DatatypeMismatch, "column %q named in %s has type %s, and must be json or jsonb for a batch_size above 1", c.Name, catalog.ValueColumn, c.Type)
+		}
+	}
 	names := r.Publication.Options[catalog.KeyOption]
 	r.NamedKey = names != ""
 	if !r.NamedKey {

@@ -129,6 +129,9 @@ func (d *definer) takesBack(r *Records) bool {
 	if reader := d.topicRelation(m.Topic); r.Source.OnlyAdds() && reader != nil && reader.Kind == catalog.Stream {
 		return false
 	}
+	if r.Source.OnlyAdds() && p.Endpoint != "" && r.Bare >= 0 { // A delete has no request, so the webhook would get the events twice.
+		return false
+	}
 	if p.Exports() || p.Option("format") == "debezium" {
 		return true
 	}

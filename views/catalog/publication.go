@@ -27,7 +27,7 @@ type Publication struct {
 	Name     string           `json:"name"`
 	// AllTables makes every table of the database a member, future ones included.
 	AllTables bool `json:"all_tables,omitempty"`
-	// Options are those of WITH (...), without "secret" and with "webhook" cut down to scheme and host.
+	// Options are those of WITH (...), without "secret" and "authorization", and with "webhook" cut down to scheme and host.
 	Options map[string]string `json:"options,omitempty"`
 	// Endpoint is the name of the log property that holds the webhook's Endpoint. It is empty if there is no webhook.
 	Endpoint string `json:"endpoint,omitempty"`
@@ -128,6 +128,8 @@ type Endpoint struct {
 	Key []byte `json:"key,omitempty"`
 	// Secret has the keys instead of Key when there are several, or when one is asymmetric.
 	Secret string `json:"secret,omitempty"`
+	// Authorization is the value of that header in each request.
+	Authorization string `json:"authorization,omitempty"`
 }
 
 const endpointName = "webhook/%d/%d"

@@ -18,7 +18,7 @@ var relationLevels = map[string]int{
 }
 
 // publicationLevels is the same for publications.
-var publicationLevels = map[string]int{}
+var publicationLevels = map[string]int{"authorization": log.LevelExact}
 
 // NeedOfRelationOptions returns what the options of a relation need.
 func NeedOfRelationOptions(options map[string]string) bind.Need {

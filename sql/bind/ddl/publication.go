@@ -30,6 +30,7 @@ var publicationOptions = map[string]option{
 	"publish_via_partition_root": {kind: optionBool},
 	"webhook":                    {kind: optionText},
 	"secret":                     {kind: optionText},
+	"authorization":              {kind: optionText},
 	"dead_letter_topic":          {kind: optionText},
 	"batch_size":                 {kind: optionCount, max: 10_000},
 	"max_attempts":               {kind: optionCount, max: 1_000_000_000},
@@ -129,7 +130,7 @@ func publicationOption(d *pg.DefElem) (string, error) {
 		return "", errs.SQL(codes.Syntax, "unrecognized publication parameter: %q", d.Defname)
 	}
 	switch d.Defname {
-	case "webhook", "secret": // no message may quote them
+	case "webhook", "secret", "authorization": // no message may quote them
 		return value, nil
 	case "publish":
 		words := strings.FieldsFunc(strings.ToLower(value), func(r rune) bool { return r == ',' || r == ' ' })
