@@ -43,26 +43,41 @@ func isBounded(group *metadata.RowGroupMetaData, column int) bool {
 	return onlyNulls || stats.HasMinMax() && len(stats.EncodeMax()) > 0
 }
 
-// hasNaN reports whether a column has a value that Parquet's bounds leave out, although engines such as DuckDB order it last.
-func hasNaN(column arrow.Array) bool {
+// countNaNs adds the NaNs of each float field within a column to counts. A builder leaves zero in the place of a NULL.
+func countNaNs(counts map[int]int64, f ice.NestedField, column arrow.Array) {
 	switch column := column.(type) {
 	case *array.Float32:
-		return slices.ContainsFunc(column.Float32Values(), func(v float32) bool { return math.IsNaN(float64(v)) })
+		counts[f.ID] += nansIn(column.Float32Values())
 	case *array.Float64:
-		return slices.ContainsFunc(column.Float64Values(), math.IsNaN)
+		counts[f.ID] += nansIn(column.Float64Values())
+	case *array.List:
+		countNaNs(counts, f.Type.(*ice.ListType).ElementField(), column.ListValues())
+	case *array.Struct:
+		for i, part := range f.Type.(*ice.StructType).FieldList {
+			countNaNs(counts, part, column.Field(i))
+		}
 	}
-	return false
 }
 
-// withoutBounds describes a data file of this package without the bounds of some fields. It returns f itself if f has none of them.
-func withoutBounds(f ice.DataFile, in partition, ids []int) (ice.DataFile, error) {
+func nansIn[T float32 | float64](values []T) (n int64) {
+	for _, v := range values {
+		if math.IsNaN(float64(v)) {
+			n++
+		}
+	}
+	return n
+}
+
+// redescribe describes a data file of this package with counts of NaNs, and without the bounds of some fields. It returns f itself if that
+// changes nothing.
+func redescribe(f ice.DataFile, in partition, unbounded []int, nans map[int]int64) (ice.DataFile, error) {
 	lower, upper := f.LowerBoundValues(), f.UpperBoundValues()
 	before := len(lower) + len(upper)
-	for _, id := range ids {
+	for _, id := range unbounded {
 		delete(lower, id)
 		delete(upper, id)
 	}
-	if len(lower)+len(upper) == before {
+	if len(lower)+len(upper) == before && maps.Equal(nans, f.NaNValueCounts()) {
 		return f, nil
 	}
 	b, err := ice.NewDataFileBuilder(in.spec, f.ContentType(), f.FilePath(), f.FileFormat(), in.values, nil, nil, f.Count(), f.FileSizeBytes())
@@ -70,7 +85,7 @@ func withoutBounds(f ice.DataFile, in partition, ids []int) (ice.DataFile, error
 		return nil, err
 	}
 	return b.ColumnSizes(f.ColumnSizes()).ValueCounts(f.ValueCounts()).NullValueCounts(f.NullValueCounts()).SplitOffsets(f.SplitOffsets()).
-		LowerBoundValues(lower).UpperBoundValues(upper).Build(), nil
+		NaNValueCounts(nans).LowerBoundValues(lower).UpperBoundValues(upper).Build(), nil
 }
 
 // boundsChecked reports whether the bounds of the table's files are known to be true.
@@ -92,7 +107,7 @@ func (c *commit) repairBounds() (map[string]ice.DataFile, error) {
 		if err != nil {
 			return nil, err
 		}
-		next, err := withoutBounds(f, in, c.readUnbounded(f))
+		next, err := redescribe(f, in, c.readUnbounded(f), f.NaNValueCounts())
 		if err != nil {
 			return nil, err
 		}

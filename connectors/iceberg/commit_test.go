@@ -18,6 +18,7 @@ import (
 	"github.com/apache/iceberg-go/catalog/rest"
 	"github.com/apache/iceberg-go/table"
 
+	"github.com/miracledb/miracledb/connectors/nested"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -190,7 +191,7 @@ func TestBoundsDoNotDependOnRowGroups(t *testing.T) {
 		}
 		if kind.OID == row.Text || kind.OID == row.Bytea {
 			texts = []string{"", "b", "a" + long, "z" + long}
-		} else if _, known := primitives[kind.OID]; !known && d != nil {
+		} else if mapped := logicalType(kind, true).Kind; mapped == nested.Text || mapped == nested.List {
 			continue // it is a string
 		}
 		values := []row.Value{row.Null}

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
-	"strconv"
 
 	"github.com/RoaringBitmap/roaring/v2"
 	"github.com/apache/arrow-go/v18/arrow"
@@ -40,8 +38,8 @@ type parquetFile struct {
 	builder *array.RecordBuilder
 	// rows counts all of them, and size the bytes of those in builder.
 	rows, size int
-	// withNaN are the ids of the fields that have a NaN.
-	withNaN []int
+	// nans counts the NaNs of each float field, by its id.
+	nans map[int]int64
 }
 
 func (c *commit) createParquet(schema *ice.Schema, kind string) (*parquetFile, error) {
@@ -49,7 +47,7 @@ func (c *commit) createParquet(schema *ice.Schema, kind string) (*parquetFile, e
 	if err != nil {
 		return nil, err
 	}
-	f := &parquetFile{schema: schema, builder: array.NewRecordBuilder(memory.DefaultAllocator, fields)}
+	f := &parquetFile{schema: schema, nans: map[int]int64{}, builder: array.NewRecordBuilder(memory.DefaultAllocator, fields)}
 	if f.out, err = c.create("data/", "-"+kind+".parquet"); err != nil {
 		return nil, err
 	}
@@ -75,9 +73,7 @@ func (f *parquetFile) flush() error {
 		return nil
 	}
 	for i, column := range group.Columns() {
-		if hasNaN(column) {
-			f.withNaN = append(f.withNaN, f.schema.Field(i).ID)
-		}
+		countNaNs(f.nans, f.schema.Field(i), column)
 	}
 	return f.writer.Write(group)
 }
@@ -106,7 +102,13 @@ func (f *parquetFile) close(in partition, deletesFrom *string) (ice.DataFile, er
 	if err != nil || deletesFrom != nil {
 		return described, err
 	}
-	return withoutBounds(described, in, append(unboundedFields(footer), f.withNaN...))
+	unbounded := unboundedFields(footer)
+	for id, n := range f.nans {
+		if n > 0 { // Parquet's bounds leave NaN out, although engines such as DuckDB order it last.
+			unbounded = append(unbounded, id)
+		}
+	}
+	return redescribe(described, in, unbounded, f.nans)
 }
 
 // addDeletes adds a file with the position deletes of one data file, and returns its path.
@@ -166,12 +168,12 @@ func (w *rowWriter) add(r row.Row) error {
 }
 
 func (w *rowWriter) convert(b array.Builder, c *column, v row.Value) (int, error) {
-	if what := lacks(b, v); what != "" && w.target.Nulls {
+	if what := c.logical.Lacks(v); what != "" && w.target.Nulls {
 		v = row.Null
 	} else if what != "" {
 		return 0, errs.New(errs.Unsupported, "column %q has %s, which Iceberg cannot store: set on_unsupported = 'null', or correct the row if it is a table's", c.Name, what)
 	}
-	return appendValue(b, c.Type, v), nil
+	return appendValue(b, c.logical, v), nil
 }
 
 // close ends the open file, if there is one.
@@ -229,10 +231,10 @@ func (w *rowWriter) copyFile(ctx context.Context, path string, keep func(positio
 				continue
 			}
 			err = w.write(func(i int, b array.Builder) (int, error) {
-				if sources[i] < 0 {
+				if sources[i].index < 0 {
 					return w.convert(b, &w.layout[i], missing[i])
 				}
-				return copyValue(b, batch.Column(sources[i]), r), nil
+				return copyValue(b, sources[i], batch.Column(sources[i].index), r), nil
 			})
 		}
 		w.alive()
@@ -244,13 +246,10 @@ func (w *rowWriter) copyFile(ctx context.Context, path string, keep func(positio
 	return err
 }
 
-// in finds the layout's columns in a file; -1 for those that it lacks.
-func (l layout) in(schema *arrow.Schema) (sources []int, missing row.Row, err error) {
+// in finds the layout's columns in a file, and returns the values of those that it lacks.
+func (l layout) in(schema *arrow.Schema) (sources []origin, missing row.Row, err error) {
 	for _, c := range l {
-		sources = append(sources, slices.IndexFunc(schema.Fields(), func(f arrow.Field) bool {
-			id, _ := f.Metadata.GetValue(table.ArrowParquetFieldIDKey)
-			return id == strconv.Itoa(c.field.ID)
-		}))
+		sources = append(sources, locate(c.field, schema.Fields()))
 		v, err := c.Missing()
 		if err != nil {
 			return nil, nil, err

@@ -39,6 +39,7 @@ const (
 	ownerProperty    = "miracledb.owner"
 	streamProperty   = "miracledb.stream"
 	fieldsProperty   = "miracledb.fields"
+	structsProperty  = "miracledb.structs"
 	// boundsProperty is in the summaries of snapshots only.
 	boundsProperty = "miracledb.bounds"
 )
@@ -76,6 +77,8 @@ type Target struct {
 	TakeOver string
 	// Nulls writes NULL for a value that Iceberg cannot store, instead of failing.
 	Nulls bool
+	// Structs gives a new table structs for composite types. An existing table stays as it was created.
+	Structs bool
 	// PartitionBy is "day" or "hour" if the files of a stream with an event time are partitioned by that.
 	PartitionBy string
 	// Dir is a local directory for this member alone. Losing it costs one export of all rows.
@@ -223,7 +226,7 @@ func (c *commit) load(ctx context.Context, create bool) (err error) {
 
 // open loads the table or creates it, and finds its layout.
 func (c *commit) open(ctx context.Context) error {
-	if c.layout = layoutOf(c.rel, ice.NewSchema(0), nil, 0); len(c.layout) == 0 {
+	if c.layout = layoutOf(c.rel, c.firstProperties(), ice.NewSchema(0), nil, 0); len(c.layout) == 0 {
 		return errs.New(errs.Unsupported, "an Iceberg table needs at least one column")
 	}
 	if err := c.load(ctx, true); err != nil {
@@ -235,8 +238,16 @@ func (c *commit) open(ctx context.Context) error {
 			return errs.New(errs.Corrupt, "table property %s: %w", fieldsProperty, err)
 		}
 	}
-	c.layout = layoutOf(c.rel, c.table.Schema(), ids, c.table.Metadata().LastColumnID())
+	c.layout = layoutOf(c.rel, c.table.Properties(), c.table.Schema(), ids, c.table.Metadata().LastColumnID())
 	return nil
+}
+
+// firstProperties returns the properties with which a table is created.
+func (e *Exporter) firstProperties() ice.Properties {
+	properties := e.claim()
+	properties[structsProperty], properties[table.PropertyFormatVersion] = fmt.Sprint(e.target.Structs), fmt.Sprint(formatVersion)
+	properties[table.MetadataDeleteAfterCommitEnabledKey], properties[table.MetadataPreviousVersionsMaxKey] = "true", "20"
+	return properties
 }
 
 func (c *commit) createTable(ctx context.Context, name table.Identifier) (*table.Table, error) {
@@ -249,10 +260,7 @@ func (c *commit) createTable(ctx context.Context, name table.Identifier) (*table
 			refused = nil
 		}
 	}
-	properties := c.claim()
-	properties[table.PropertyFormatVersion] = fmt.Sprint(formatVersion)
-	properties[table.MetadataDeleteAfterCommitEnabledKey], properties[table.MetadataPreviousVersionsMaxKey] = "true", "20"
-	created, err := c.lake.catalog.CreateTable(ctx, name, c.layout.schema(0), icecatalog.WithProperties(properties))
+	created, err := c.lake.catalog.CreateTable(ctx, name, c.layout.schema(0), icecatalog.WithProperties(c.firstProperties()))
 	if err != nil {
 		return nil, errors.Join(refused, err)
 	}

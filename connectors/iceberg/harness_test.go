@@ -41,6 +41,8 @@ type exported struct {
 	Rows         [][]*string
 	Snapshots    int
 	Summary      map[string]string
+	// NaNs sums the manifests' counts, by the path of the field.
+	NaNs map[string]int
 }
 
 func localLake(t *testing.T) *lake {

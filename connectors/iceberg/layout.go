@@ -8,6 +8,7 @@ import (
 
 	ice "github.com/apache/iceberg-go"
 
+	"github.com/miracledb/miracledb/connectors/nested"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -15,8 +16,9 @@ import (
 // column is a visible column of a relation and its field.
 type column struct {
 	catalog.Column
-	place int // in the relation's stored rows
-	field ice.NestedField
+	place   int // in the relation's stored rows
+	logical *nested.Type
+	field   ice.NestedField
 	// fresh says that the table does not have the field yet, and retyped that it replaces one of another type.
 	fresh, retyped bool
 }
@@ -25,31 +27,24 @@ type column struct {
 type layout []column
 
 // layoutOf keeps the ids of the fields that still mean the same. ids are those of the relation's columns by place; nil: names decide.
-func layoutOf(rel *catalog.Relation, current *ice.Schema, ids map[int]int, lastID int) (l layout) {
+// properties are the table's.
+func layoutOf(rel *catalog.Relation, properties ice.Properties, current *ice.Schema, ids map[int]int, lastID int) (l layout) {
 	for place, c := range rel.Columns {
 		if c.Hidden {
 			continue
 		}
-		old, found := current.FindFieldByID(ids[place])
+		old, _ := current.FindFieldByID(ids[place])
 		if ids == nil {
-			i := slices.IndexFunc(current.Fields(), func(f ice.NestedField) bool { return f.Name == c.Name })
-			if found = i >= 0; found {
-				old = current.Field(i)
-			}
+			old = findField(current.Fields(), c.Name)
 		}
-		f := ice.NestedField{ID: old.ID, Name: c.Name, Type: typeOf(c.Type), Doc: c.Comment}
-		kept := found && holds(old.Type, f.Type)
-		if !kept {
-			lastID++
-			f.ID = lastID
+		logical := logicalType(c.Type, properties[structsProperty] == "true")
+		retyped := old.Type != nil && !holds(old.Type, logical)
+		if retyped {
+			old = ice.NestedField{}
 		}
-		if list, ok := f.Type.(*ice.ListType); ok && kept {
-			list.ElementID = old.Type.(*ice.ListType).ElementID
-		} else if ok {
-			lastID++
-			list.ElementID = lastID
-		}
-		l = append(l, column{Column: c, place: place, field: f, fresh: !kept, retyped: found && !kept})
+		f := fieldOf(c.Name, logical, old, &lastID)
+		f.Doc = c.Comment
+		l = append(l, column{Column: c, place: place, logical: logical, field: f, fresh: old.Type == nil, retyped: retyped})
 	}
 	return l
 }
@@ -66,13 +61,23 @@ var plainName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_]*$`)
 
 // fileSchema is the schema inside data files. Readers go by field id, and the library's statistics need names without punctuation.
 func (l layout) fileSchema() *ice.Schema {
-	renamed := slices.Clone(l)
-	for i, c := range l {
-		if !plainName.MatchString(c.Name) {
-			renamed[i].field.Name = fmt.Sprint("_", c.field.ID)
+	return ice.NewSchema(0, withPlainNames(l.schema(0).Fields())...)
+}
+
+func withPlainNames(fields []ice.NestedField) []ice.NestedField {
+	fields = slices.Clone(fields)
+	for i, f := range fields {
+		if !plainName.MatchString(f.Name) {
+			fields[i].Name = fmt.Sprint("_", f.ID)
+		}
+		switch t := f.Type.(type) {
+		case *ice.ListType:
+			fields[i].Type = &ice.ListType{ElementID: t.ElementID, Element: withPlainNames([]ice.NestedField{t.ElementField()})[0].Type}
+		case *ice.StructType:
+			fields[i].Type = &ice.StructType{FieldList: withPlainNames(t.FieldList)}
 		}
 	}
-	return renamed.schema(0)
+	return fields
 }
 
 // ids is the value of fieldsProperty.
@@ -87,7 +92,25 @@ func (l layout) ids() string {
 
 // signature differs between two layouts unless a mirror's files and index serve both.
 func (l layout) signature() string {
-	text := l.ids()
+	text := l.ids() + l.renamedLabels()
+	for _, c := range l {
+		if c.Type.HasAddedField() {
+			text += fmt.Sprintf(" %d:%d", c.place, countAttributes(c.Type))
+		}
+	}
+	return text
+}
+
+func countAttributes(t row.Type) (n int) {
+	fields, _ := t.Fields()
+	for _, f := range fields {
+		n += 1 + countAttributes(f.Type)
+	}
+	return n
+}
+
+// renamedLabels lists the present names of the enum labels that have had others.
+func (l layout) renamedLabels() (text string) {
 	for _, c := range l {
 		c.Type.MapEnums(func(t row.Type) row.Type {
 			if e := t.Enum(); e != nil {

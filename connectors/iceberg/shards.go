@@ -86,7 +86,7 @@ func Upload(ctx context.Context, config Config, changes *feed.Feed, v *version.V
 		if c.table.Metadata().TableUUID() != r.Table {
 			return errs.New(errs.Conflict, "this node's catalog has another table %s than the writer's: give all nodes the same --iceberg-catalog", c.target.Member.Table)
 		}
-		c.layout = layoutOf(c.rel, r.Schema, ids, 0)
+		c.layout = layoutOf(c.rel, c.table.Properties(), r.Schema, ids, 0)
 		c.alive()
 		if _, err := c.addStored(ctx, v, r.After); err != nil {
 			return err

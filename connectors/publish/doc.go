@@ -14,6 +14,7 @@
 //
 // An Avro or Protobuf schema follows from the columns and from the earlier versions of its subject in the schema registry (subject.go,
 // fields.go). A field's name and number therefore never pass to another column, and its type never gives old records another meaning.
+// Avro's types are those of package nested (avrotypes.go).
 //
 // No history leads across a definition that gives rows other records, such as a rewrite. Either its transaction writes the records for it
 // (rewrite.go), or the new member compares its relation with what the topic has (reconcile.go). sql/schemachange chooses.

@@ -64,7 +64,7 @@ func (j *job) export(ctx context.Context) error {
 	for _, m := range j.members {
 		e.tables = append(e.tables, iceberg.NewExporter(e.lake, j.o.Bus.Feed, iceberg.Target{Member: m, Source: source, Owner: pub.OwnerID(),
 			TakeOver: pub.Option("take_over"), Nulls: pub.Option("on_unsupported") == "null", PartitionBy: pub.Option("partition_by"),
-			Dir: filepath.Join(j.o.ExportDir, fmt.Sprint(m.ID))}))
+			Structs: log.LevelOf(j.o.Log) >= log.LevelExact, Dir: filepath.Join(j.o.ExportDir, fmt.Sprint(m.ID))}))
 	}
 	backoff := clock.Backoff{First: firstPause}
 	for {

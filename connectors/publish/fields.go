@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miracledb/miracledb/connectors/nested"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/schema"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -22,10 +23,18 @@ type field struct {
 	noted        bool
 	// number is 0 in Avro, whose readers match fields by name.
 	number int
-	// typ is the name of the field's type; in Avro, of its logical type if it has one. It is "" for a type that only the registry can compare.
-	typ string
+	fieldType
 	// isJSON says that the schema marks the field's strings as JSON.
 	isJSON bool
+}
+
+// fieldType is the type of a field.
+type fieldType struct {
+	// typ describes the type, and is equal for equal types. It is "" for a type that only the registry can compare.
+	typ string
+	// logical is set in Avro. orText says that the field's union also has a textBranch, for the values that logical lacks.
+	logical *nested.Type
+	orText  bool
 }
 
 // matches reports whether a reader treats two fields as the same: by number in Protobuf, and by name in Avro.
@@ -38,12 +47,11 @@ func (f field) isNoted() bool { return f.noted }
 // language is what differs between the schemas of Avro and Protobuf.
 type language struct {
 	schemaType schema.Type
-	// typeOf returns field.typ for a SQL type.
-	typeOf func(row.OID) string
-	// widens lists, for each type, the other types as which its values can be read without changing their meaning.
-	widens map[string][]string
-	// holds lists, for each type, the narrower types whose values it represents exactly.
-	holds map[string][]string
+	typeOf     func(row.Type) fieldType
+	// widens reports whether the values of one type can be read as another without changing their meaning.
+	widens func(from, to fieldType) bool
+	// keep returns the past type if that represents the values of the next one exactly, and otherwise the next.
+	keep func(past, next fieldType) fieldType
 	// write returns the schema of a topic's Key or Value, and read returns the fields of one.
 	write func(topic, name string, fields []field) string
 	read  func(s *schema.Schema, name string) []field
@@ -94,7 +102,7 @@ func (h *history) misread(f field) []pastField {
 	}
 	forward := h.level == schema.Forward || h.level == schema.ForwardTransitive
 	return slices.DeleteFunc(all, func(past pastField) bool {
-		return past.typ == "" || past.typ == f.typ || slices.Contains(h.widens[past.typ], f.typ) || forward && slices.Contains(h.widens[f.typ], past.typ)
+		return past.typ == "" || past.typ == f.typ || h.widens(past.fieldType, f.fieldType) || forward && h.widens(f.fieldType, past.fieldType)
 	})
 }
 
@@ -117,11 +125,8 @@ func (h *history) refuses(f field) bool {
 // keepWiderTypes gives each field whose new type would be refused its previous type, if that type can hold all the column's values.
 func (h *history) keepWiderTypes(fields []field) {
 	for i, f := range fields {
-		if !h.refuses(f) {
-			continue
-		}
-		if last := h.matching(f)[0]; slices.Contains(h.holds[last.typ], f.typ) {
-			fields[i].typ = last.typ
+		if h.refuses(f) {
+			fields[i].fieldType = h.keep(h.matching(f)[0].fieldType, f.fieldType)
 		}
 	}
 }
@@ -141,7 +146,7 @@ type assignment struct {
 func assignFields(h history, rel *catalog.Relation, columns []int) []field {
 	a := &assignment{history: h, relation: rel, columns: columns, inherited: make([]bool, len(columns))}
 	for _, i := range columns {
-		a.fields = append(a.fields, field{column: rel.Columns[i].Name, typ: h.typeOf(rel.Columns[i].Type.OID)})
+		a.fields = append(a.fields, field{column: rel.Columns[i].Name, fieldType: h.typeOf(rel.Columns[i].Type)})
 	}
 	a.inheritUnnoted()
 	a.inheritByFormerName(true) // before another column can take the field along with the former name

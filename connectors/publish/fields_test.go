@@ -126,6 +126,14 @@ var fieldCases = []struct {
 			`{"name":"___","type":["null","string"],"default":null},{"name":"a_b","type":["null","string"],"default":null}]}`, []string{
 			"SELECT", "id __ ___ a_b",
 			"ALTER TABLE @ DROP 名前", "id ___ a_b"}},
+	{"a decimal gets another scale", "avro", "d numeric(6,2)", "", []string{
+		"ALTER TABLE @ ALTER d TYPE numeric(9,2)", "id d",
+		"ALTER TABLE @ ALTER d TYPE numeric(5,1)", "id d",
+		"ALTER TABLE @ ALTER d TYPE numeric(9,3)", refusedFields}},
+	{"elements get another meaning", "avro", "a int[]", "", []string{
+		"ALTER TABLE @ ALTER a TYPE bigint[]", "id a",
+		"ALTER TABLE @ ALTER a TYPE smallint[]", "id a",
+		"ALTER TABLE @ ALTER a TYPE timestamp[] USING NULL", refusedFields}},
 	{"released Protobuf", "protobuf", `"a b" text, a_b text`,
 		`syntax = "proto3"; package @_out; message Value { optional int32 id = 1; optional string a_b = 2; optional string a_b_3 = 3; }`, []string{
 			"SELECT", "id=1 a_b=2 a_b_3=3",

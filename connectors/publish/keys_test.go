@@ -65,16 +65,18 @@ func (s samples) inComposites() samples {
 // keyFormats returns a function that writes keys for each format of records, and for subscribers.
 func keyFormats(s *row.Schema) map[string]func([]byte, row.Row) ([]byte, error) {
 	var message protobufMessage
+	var record registered
 	var columns []sql.Column
 	for i, c := range s.Columns {
 		message.fields = append(message.fields, protobufField{&catalog.Column{Name: c.Name, Type: c.Type}, i, protowire.Number(i + 1)})
+		record.fields = append(record.fields, field{fieldType: flatAvroLanguage.typeOf(c.Type)})
 		columns = append(columns, sql.Column{Name: c.Name, Type: c.Type})
 	}
 	subscribers := feed.NewEncoding(columns, s.Key)
 	formats := map[string]func([]byte, row.Row) ([]byte, error){
 		"json":     newJSON(s, s).key,
 		"debezium": (&debeziumEncoder{jsonEncoder: newJSON(s, s)}).key,
-		"avro":     (&avroEncoder{keys: s}).key,
+		"avro":     (&avroEncoder{keyColumns: s.Key, keys: record}).key,
 		"protobuf": (&protobufEncoder{keys: message}).key,
 		// A subscriber compares parsed keys, and package json rounds numbers as JavaScript does.
 		"a subscription": func(dst []byte, r row.Row) ([]byte, error) {

@@ -33,12 +33,19 @@ var protobufTypes = map[row.OID]string{
 
 var protobufLanguage = &language{
 	schemaType: schema.Protobuf,
-	typeOf:     func(oid row.OID) string { return cmp.Or(protobufTypes[oid], "string") },
-	widens:     map[string][]string{"int32": {"int64"}},
-	holds:      map[string][]string{"int64": {"int32"}},
-	write:      protobufSchema,
-	read:       protobufFields,
+	typeOf:     func(t row.Type) fieldType { return fieldType{typ: cmp.Or(protobufTypes[t.OID], "string")} },
+	widens:     protobufWidens,
+	keep: func(past, next fieldType) fieldType {
+		if protobufWidens(next, past) {
+			return past
+		}
+		return next
+	},
+	write: protobufSchema,
+	read:  protobufFields,
 }
+
+func protobufWidens(from, to fieldType) bool { return from.typ == "int32" && to.typ == "int64" }
 
 // protobufEncoder writes keys and values in Confluent's wire format.
 type protobufEncoder struct {
@@ -60,7 +67,8 @@ type protobufField struct {
 }
 
 func newProtobuf(ctx context.Context, t *target, topic string) (*protobufEncoder, error) {
-	keys, values, err := t.registerSchemas(ctx, protobufLanguage, topic)
+	both := subject{language: protobufLanguage, topic: topic}
+	keys, values, err := t.registerSchemas(ctx, both, both)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +112,7 @@ func protobufFields(s *schema.Schema, name string) (fields []field) {
 	notes := s.Notes()
 	for i := range message.Fields().Len() {
 		d := message.Fields().Get(i)
-		f := field{name: string(d.Name()), number: int(d.Number()), typ: d.Kind().String()}
+		f := field{name: string(d.Name()), number: int(d.Number()), fieldType: fieldType{typ: d.Kind().String()}}
 		f.column, f.noted = cmp.Or(notes[f.name].Column, f.name), notes[f.name].Column != ""
 		if d.Message() != nil {
 			f.typ = string(d.Message().FullName())

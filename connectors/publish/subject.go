@@ -27,6 +27,8 @@ type subject struct {
 	topic, record string
 	// jsonColumns are the columns whose fields are marked as JSON.
 	jsonColumns []int
+	// lacking are the columns whose Avro fields need a textBranch: see lackingError.
+	lacking []string
 }
 
 func (s subject) name() string { return s.topic + "-" + strings.ToLower(s.record) }
@@ -38,20 +40,20 @@ type registered struct {
 }
 
 // registerSchemas registers the schemas of a topic's values and, if the records have key columns, of its keys.
-func (t *target) registerSchemas(ctx context.Context, l *language, topic string) (keys, values registered, err error) {
+func (t *target) registerSchemas(ctx context.Context, ofKeys, ofValues subject) (keys, values registered, err error) {
 	t.registering.Lock()
 	defer t.registering.Unlock()
-	register := func(record string, columns []int) (registered, error) {
-		s := subject{l, t.term.Schemas, topic, record, t.jsonColumns()}
+	register := func(s subject, record string, columns []int) (registered, error) {
+		s.registry, s.record, s.jsonColumns = t.term.Schemas, record, t.jsonColumns()
 		r, err := s.register(ctx, t.records.Relation, columns)
 		if err != nil {
 			return r, fmt.Errorf("subject %s: %w", s.name(), err)
 		}
 		return r, nil
 	}
-	values, err = register(valueRecord, t.records.Value)
+	values, err = register(ofValues, valueRecord, t.records.Value)
 	if err == nil && len(t.records.Key) > 0 {
-		keys, err = register(keyRecord, t.records.Key)
+		keys, err = register(ofKeys, keyRecord, t.records.Key)
 	}
 	return keys, values, err
 }
@@ -87,6 +89,7 @@ func (s subject) register(ctx context.Context, rel *catalog.Relation, columns []
 		}
 	}
 	fields := assignFields(h, rel, columns)
+	h.continueStrings(fields, s.lacking)
 	for n, i := range columns {
 		fields[n].isJSON = slices.Contains(s.jsonColumns, i)
 	}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -378,9 +379,9 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 	if err != nil {
 		return rowFault{err}
 	}
-	value, err := t.encodeValue(a.encoder, c, now)
+	value, err := t.encodeFitting(ctx, a.destination, c, now)
 	if err != nil {
-		return rowFault{err}
+		return err
 	}
 	if size := recordSize(a.key, value, headers); size > maxRecord {
 		return faultf(codes.ProgramLimitExceeded, "the record has %v, and may have %v", limit.Bytes(size), limit.Bytes(maxRecord))
@@ -393,6 +394,29 @@ func (t *target) write(ctx context.Context, add recordWriter, c *feed.Change, no
 		add(partition, timestamp, a.key, nil, headers...)
 	}
 	return nil
+}
+
+// encodeFitting is encodeValue, and gives the destination another version of its Avro schema for each column whose value needs one.
+func (t *target) encodeFitting(ctx context.Context, d *destination, c *feed.Change, now int64) ([]byte, error) {
+	for {
+		value, err := t.encodeValue(d.encoder, c, now)
+		if err == nil {
+			return value, nil
+		}
+		lacking, ok := errors.AsType[lackingError](err)
+		if !ok {
+			return nil, rowFault{err}
+		}
+		wider, err := newAvro(ctx, t, d.topic.Name, append(d.encoder.(*avroEncoder).listTextBranches(), lacking.column)...)
+		if err != nil {
+			err = fmt.Errorf("%v, for which its field needs another branch: %w", lacking, err)
+			if isPermanent(err) || errs.Is(err, errs.Conflict) {
+				err = rowFault{err}
+			}
+			return nil, err
+		}
+		d.encoder = wider
+	}
 }
 
 // encodeValue returns the value of a change's record, or nil for a null value. The value is valid until the next call.

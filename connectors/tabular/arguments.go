@@ -29,7 +29,7 @@ func Arguments(format row.Format, types []row.Type, params []json.RawMessage) ([
 		if json.Unmarshal(raw, &s) == nil {
 			text = s
 		} else if row.IsArray(types[i].OID) {
-			text = ArrayText(text, types[i])
+			text = NestedText(text, types[i])
 		} else if whole, fraction, _ := strings.Cut(text, "."); row.KindOf(types[i].OID) == row.KindInt && strings.Trim(fraction, "0") == "" {
 			text = whole // JSON does not tell 2.0 from 2
 		}

@@ -26,5 +26,5 @@
 //	excel.go          reads workbooks; excelcells.go converts their values
 //	parquet.go        reads Parquet's schema and rows; parquetpages.go its pages; parquetvalues.go its types
 //	durations.go      finds the Parquet columns that Arrow has written as durations
-//	export.go         writes rows as Parquet
+//	export.go         writes rows as Parquet; shred.go has the schema and splits nested values
 package tabular

@@ -48,6 +48,46 @@ func TestExportComesBackEqual(t *testing.T) {
 	}
 }
 
+func TestCompositesAreStructs(t *testing.T) {
+	item := row.CompositeOf(row.CompositeOID(1), "item", []row.Field{{Name: "z", Type: row.NumericType(6, 2)}, {Name: "a b", Type: row.T(row.Text).Array()},
+		{Name: "doc", Type: row.T(row.JSONB)}, {Name: "n", Type: row.T(row.Numeric)}})
+	cart := row.CompositeOf(row.CompositeOID(2), "cart", []row.Field{{Name: "items", Type: item.Array()}, {Name: "last", Type: item}})
+	for text, leaves := range map[string]int{
+		`("{""(1.50,\\""{a,NULL}\\"",[1],0.125)"",NULL,""(,{},,)"",""(-2.00,{b},2,7.000)""}","(,,,)")`: 8,
+		`({},)`: 8, `(,)`: 8, `(,"(NaN,,,)")`: 1, `(,"(,{{a}},,)")`: 1, `(,"(,,,1e40)")`: 1,
+	} {
+		v, err := row.ParseText(cart, text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		columns := []Column{{Name: "c", Type: cart}}
+		file := exportOf(t, columns, row.Row{v})
+		f, err := parquet.OpenFile(bytes.NewReader(file), int64(len(file)))
+		if err != nil || len(f.Schema().Columns()) != leaves {
+			t.Fatalf("%s: %v, %v", text, f.Schema(), err)
+		}
+		if z, _ := f.Schema().Lookup("c", "last", "z"); leaves > 1 && z.Node.Type().String() != "DECIMAL(6,2)" {
+			t.Errorf("numeric(6,2) is %v", z.Node.Type())
+		}
+		table, err := opened(t, file, Options{Into: &Target{Name: "t", Columns: columns}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		err = table.Each(t.Context(), func(_ int64, texts []*string) error {
+			back, err := row.Null, error(nil)
+			if texts[0] != nil {
+				back, err = row.ParseText(cart, *texts[0])
+				got = append(got, back.Text(cart))
+			}
+			return err
+		})
+		if err != nil || table.Rows != 2 || !slices.Equal(got, []string{v.Text(cart)}) {
+			t.Errorf("%s came back as %q: %v", text, got, err)
+		}
+	}
+}
+
 // Readers skip row groups by their bounds.
 func TestExportedUUIDBounds(t *testing.T) {
 	ids := make([]row.Value, 64)

@@ -1,7 +1,6 @@
 package tabular
 
 import (
-	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -60,8 +59,8 @@ func newReader(t row.Type, way int, given, told bool) reader {
 		read = func(s string, is kind) (string, error) { return convertMoment(s, is, order(way), told) }
 	case t.OID == row.Bool:
 		read = func(s string, _ kind) (string, error) { return strings.ToLower(s), nil }
-	case row.IsArray(t.OID):
-		read = func(s string, _ kind) (string, error) { return ArrayText(s, t), nil }
+	case row.IsArray(t.OID), t.OID == row.Record:
+		read = func(s string, _ kind) (string, error) { return NestedText(s, t), nil }
 	default:
 		read = func(s string, _ kind) (string, error) { return s, nil }
 	}
@@ -125,34 +124,60 @@ func convertMoment(s string, is kind, o order, told bool) (string, error) {
 	return s, nil
 }
 
-// ArrayText converts a JSON array to PostgreSQL's text form of the array type t, and returns any other text unchanged.
-func ArrayText(s string, t row.Type) string {
-	return convertArray(s, familyOf(t.Element()) == documents, 1)
+// NestedText converts a JSON array or object to the text form of an array or composite type. It returns any other text unchanged.
+func NestedText(s string, t row.Type) string {
+	if row.IsArray(t.OID) {
+		return convertArray(s, t, 1)
+	}
+	var members map[string]json.RawMessage
+	fields, _ := t.Fields()
+	if len(fields) == 0 || !strings.HasPrefix(s, "{") || json.Unmarshal([]byte(s), &members) != nil {
+		return s
+	}
+	out := make([]string, len(fields))
+	for i, f := range fields {
+		if member, ok := members[f.Name]; ok && string(member) != "null" {
+			out[i] = quotePart(member, f.Type)
+		}
+		delete(members, f.Name)
+	}
+	if len(members) > 0 { // The type's input refuses the text, where a conversion would lose the unknown fields.
+		return s
+	}
+	return "(" + strings.Join(out, ",") + ")"
 }
 
-// convertArray converts one dimension of a JSON array. If ofDocuments is set, the elements stay JSON and nested arrays
-// are not further dimensions.
-func convertArray(s string, ofDocuments bool, depth int) string {
+// convertArray converts one dimension of a JSON array. The arrays within an array of JSON are elements, and not further dimensions.
+func convertArray(s string, t row.Type, dimension int) string {
 	var elements []json.RawMessage
 	if !strings.HasPrefix(s, "[") || json.Unmarshal([]byte(s), &elements) != nil {
 		return s
 	}
-	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 	out := make([]string, len(elements))
 	for i, e := range elements {
-		text := string(e)
 		switch {
-		case bytes.Equal(e, []byte("null")):
+		case string(e) == "null":
 			out[i] = "NULL"
-			continue
-		case ofDocuments:
-		case e[0] == '[' && depth < 7: // an array has at most six dimensions
-			out[i] = convertArray(text, false, depth+1)
-			continue
-		case e[0] == '"':
-			_ = json.Unmarshal(e, &text) // the whole array was valid
+		case e[0] == '[' && dimension < 7 && familyOf(t.Element()) != documents: // an array has at most six dimensions
+			out[i] = convertArray(string(e), t, dimension+1)
+		default:
+			out[i] = quotePart(e, t.Element())
 		}
-		out[i] = `"` + escape.Replace(text) + `"`
 	}
 	return "{" + strings.Join(out, ",") + "}"
+}
+
+var escapePart = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// quotePart returns valid JSON as an element or attribute of type t.
+func quotePart(part json.RawMessage, t row.Type) string {
+	text := string(part)
+	switch {
+	case familyOf(t) == documents:
+	case part[0] == '"':
+		_ = json.Unmarshal(part, &text)
+	default:
+		text = NestedText(text, t)
+	}
+	return `"` + escapePart.Replace(text) + `"`
 }

@@ -21,6 +21,12 @@ const (
 	AvroJSONProperty   = "miracledb.json"
 )
 
+// Within a column's Avro type, a record's field may name its attribute, and a string type may say that it is JSON.
+const (
+	AvroAttributeProperty  = "miracledb.attribute"
+	AvroNestedJSONProperty = "miracledb.document"
+)
+
 // In Protobuf, comments around the field hold the note. A registry ignores comments when it compares schemas, so a JSON field also spells
 // out an option's default, which makes it differ from a text field.
 const (

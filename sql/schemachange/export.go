@@ -11,6 +11,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -59,6 +60,9 @@ func icebergName(name string) string {
 
 // aimExport gives a new member its Iceberg table.
 func (d *definer) aimExport(p *catalog.Publication, m *catalog.Member, r *catalog.Relation) error {
+	if err := checkExportedNames(r); err != nil {
+		return err
+	}
 	name := r.Name
 	if r.Schema != "public" {
 		name = r.Schema + "_" + name
@@ -72,6 +76,47 @@ func (d *definer) aimExport(p *catalog.Publication, m *catalog.Member, r *catalo
 			WithHint("Use another namespace, or drop the other relation from its publication. A renamed relation keeps its Iceberg table.")
 	}
 	return nil
+}
+
+// checkExportedNames refuses names that differ only by case, because Spark, Trino and DuckDB take them for one.
+func checkExportedNames(r *catalog.Relation) error {
+	var columns []row.Field
+	for _, c := range r.Columns {
+		if !c.Hidden {
+			columns = append(columns, row.Field{Name: c.Name, Type: c.Type})
+		}
+	}
+	if first, second := findAlikeNames(columns); first != "" {
+		return errs.SQL(codes.DuplicateColumn, "cannot export %q to Iceberg: the names %q and %q differ only by case", r.Name, first, second).
+			WithHint("Rename one of them, or export a materialized view with other names.")
+	}
+	return nil
+}
+
+func findAlikeNames(fields []row.Field) (first, second string) {
+	seen := map[string]string{}
+	for _, f := range fields {
+		folded := strings.ToLower(f.Name)
+		if other, ok := seen[folded]; ok && other != f.Name {
+			return other, f.Name
+		}
+		seen[folded] = f.Name
+		attributes, _ := f.Type.Fields()
+		if first, second = findAlikeNames(attributes); first != "" {
+			return first, second
+		}
+	}
+	return "", ""
+}
+
+// keepsExportedNames is checkExportedNames for a relation that a statement has changed. An export that had such names before goes on.
+func keepsExportedNames(before *catalog.Snapshot, m *catalog.Member, r *catalog.Relation) error {
+	for _, former := range before.Members(func(o *catalog.Member) bool { return o.Table == m.Table }) {
+		if was, ok := before.ByID(former.Relation); ok && checkExportedNames(was) != nil {
+			return nil
+		}
+	}
+	return checkExportedNames(r)
 }
 
 // passExport lets the successor of a relation replace the rows of its Iceberg table.

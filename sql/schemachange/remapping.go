@@ -48,6 +48,11 @@ func (s *Changer) followPublications(ctx context.Context, before *catalog.Snapsh
 				continue
 			}
 			r, _ := s.snapshot().ByID(m.Published())
+			if p.Exports() {
+				if err := keepsExportedNames(before, m, r); err != nil {
+					return err
+				}
+			}
 			if m.View != 0 || p.Selections[m.Relation] != nil || p.NamesColumns() { // Otherwise it sends the relation as it is.
 				// A member that was failing already does not block the change.
 				if err := d.followMembers(ctx, p, m, before); err != nil && worked(before, m) {

@@ -24,13 +24,19 @@ def moment(days, time=""):
     return f"{max(year, 1 - year):04}-{date.month:02}-{date.day:02}{time}{'' if year > 0 else ' BC'}"
 
 
+def quoted(part):
+    return '"' + part.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
 def text(value):
     kind = value.type
     if not value.is_valid:
         return None
+    if pa.types.is_struct(kind):
+        return "(" + ",".join("" if f is None else quoted(f) for f in (text(value[i]) for i in range(kind.num_fields))) + ")"
     if pa.types.is_list(kind) or pa.types.is_large_list(kind):
         elements = (text(e) for e in value.values)
-        return "{" + ",".join("NULL" if e is None else '"' + e.replace("\\", "\\\\").replace('"', '\\"') + '"' for e in elements) + "}"
+        return "{" + ",".join("NULL" if e is None else quoted(e) for e in elements) + "}"
     if pa.types.is_date(kind):
         return moment(value.value)
     if pa.types.is_timestamp(kind):
@@ -62,6 +68,10 @@ def with_pyiceberg():
                    "summary": snapshot.summary.additional_properties if snapshot else {}}
         files = [(table.specs()[task.file.spec_id].fields, task.file) for task in table.scan().plan_files()]
         details["files"] = sorted(f"{spec[0].transform}[{f.partition[0]}]:{f.record_count}" if spec else f"[]:{f.record_count}" for spec, f in files)
+        details["nans"] = {}
+        for field, count in (pair for _, f in files for pair in (f.nan_value_counts or {}).items()):
+            path = table.schema().find_column_name(field) or "dropped"
+            details["nans"][path] = details["nans"].get(path, 0) + count
         return table.scan().to_arrow(), details
 
     return read

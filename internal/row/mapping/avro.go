@@ -1,6 +1,7 @@
 package mapping
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/schema"
 )
 
 // avroType is the encoding of a shape (Avro 1.12 specification, "Binary encoding").
@@ -95,7 +97,8 @@ func (c *avroCompiler) compile(x avro.Schema) *shape {
 	case *avro.RecordSchema:
 		c.records[x] = s
 		for _, f := range x.Fields() {
-			s.fields = append(s.fields, field{name: f.Name(), shape: c.compile(f.Type())})
+			attribute, _ := f.Prop(schema.AvroAttributeProperty).(string)
+			s.fields = append(s.fields, field{name: cmp.Or(attribute, f.Name()), shape: c.compile(f.Type())})
 			for i := 0; i < len(f.Aliases()) && !c.applies; i++ {
 				c.renames.add(x.Name(), f.Name(), f.Aliases()[i])
 			}
@@ -131,6 +134,9 @@ func avroLogical(x avro.Schema) logical {
 	var name, connect string
 	parameters := map[string]string{}
 	if p, ok := x.(avro.PropertySchema); ok { // the library leaves the logical types that it does not know here
+		if x.Type() == avro.String && p.Prop(schema.AvroNestedJSONProperty) == true {
+			return logical{meaning: jsonText, as: row.JSONB, standard: true}
+		}
 		name, _ = p.Prop("logicalType").(string)
 		connect, _ = p.Prop("connect.name").(string)
 		given, _ := p.Prop("connect.parameters").(map[string]any)
