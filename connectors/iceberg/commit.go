@@ -288,6 +288,7 @@ func (c *commit) propose(ctx context.Context, operation table.Operation, at log.
 	s.ManifestList = out.path
 	properties := c.claim()
 	properties[positionProperty], properties[fieldsProperty] = at.String(), c.layout.ids()
+	properties[labelsProperty] = c.labels()
 	updates = append(updates, table.NewAddSnapshotUpdate(s), table.NewSetSnapshotRefUpdate(table.MainBranch, s.SnapshotID, table.BranchRef, -1, -1, -1),
 		table.NewSetPropertiesUpdate(properties))
 	requirements := []table.Requirement{table.AssertTableUUID(meta.TableUUID()), table.AssertRefSnapshotID(table.MainBranch, s.ParentSnapshotID),

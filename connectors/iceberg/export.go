@@ -40,6 +40,7 @@ const (
 	streamProperty   = "miracledb.stream"
 	fieldsProperty   = "miracledb.fields"
 	structsProperty  = "miracledb.structs"
+	labelsProperty   = "miracledb.labels"
 	// boundsProperty is in the summaries of snapshots only.
 	boundsProperty = "miracledb.bounds"
 )
@@ -197,7 +198,7 @@ func (c *commit) is(property string) bool {
 func (c *commit) current() bool {
 	_, updates := c.nextSchema()
 	return len(updates) == 0 && c.is(sourceProperty) && c.is(relationProperty) && c.is(originProperty) && c.is(ownerProperty) &&
-		c.table.Properties()[fieldsProperty] == c.layout.ids() && c.boundsChecked()
+		c.table.Properties()[fieldsProperty] == c.layout.ids() && c.boundsChecked() && (!c.rel.AppendOnly || c.table.Properties()[labelsProperty] == c.labels())
 }
 
 // load finds the table and its file system. create makes a missing one with the layout.

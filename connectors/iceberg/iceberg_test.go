@@ -71,7 +71,7 @@ func TestEveryType(t *testing.T) {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
-	nodetest.Exec(t, c, "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'")
+	nodetest.Exec(t, c, "ALTER PUBLICATION types DROP TABLE typed_events", "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'")
 	l.check(t, c, "typed", "typed_view")
 }
 

@@ -3,10 +3,12 @@ package iceberg
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
 	ice "github.com/apache/iceberg-go"
 	"github.com/apache/iceberg-go/table"
+	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/errs"
@@ -24,7 +26,7 @@ func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.
 		return 0, err
 	}
 	operation := table.OpAppend
-	if !c.is(relationProperty) || from.IsZero() || feed.Restarted(v, c.rel, from) != nil {
+	if !c.is(relationProperty) || from.IsZero() || feed.Restarted(v, c.rel, from) != nil || c.hasOldLabels() {
 		from = log.Position{}
 		c.clear()
 	} else if i := slices.IndexFunc(c.layout, func(c column) bool { return c.retyped }); i >= 0 {
@@ -49,6 +51,18 @@ func (c *commit) exportStream(ctx context.Context, v *version.Version, from log.
 		return 0, err
 	}
 	return rows, c.mergeStream(ctx, v.At)
+}
+
+// labels is the value of labelsProperty.
+func (c *commit) labels() string {
+	return strconv.FormatUint(xxh3.HashString(c.layout.renamedLabels()), 16)
+}
+
+// hasOldLabels reports whether an append-only view's rows must be written again for a renamed enum label. sql/schemachange refuses the
+// rename if the table may have rows that exist nowhere else.
+func (c *commit) hasOldLabels() bool {
+	written := c.table.Properties()[labelsProperty]
+	return c.rel.AppendOnly && !c.rel.Expires() && written != "" && written != c.labels()
 }
 
 // addStored adds the rows that this node got after a Position.

@@ -88,8 +88,12 @@ func cannotSend(p *catalog.Publication, r *catalog.Relation, why error) error {
 const adviceToRepublish = "Drop it from the publication first. Add it again afterwards, with a new topic or with copy_data = false."
 
 func cannotCorrect(snap *catalog.Snapshot, m *catalog.Member, rel *catalog.Relation) *errs.Error {
+	advice := adviceToRepublish
+	if m.Table != "" {
+		advice = "Drop it from the publication first. Export it to another namespace afterwards, or correct its Iceberg table with another engine and add it again."
+	}
 	return errs.SQL(codes.DependentObjectsStillExist, "publication %q cannot take back the events of %q that it has sent", snap.PublicationByID(m.Publication).Name, rel.Name).
-		WithHint(adviceToRepublish)
+		WithHint("%s", advice)
 }
 
 // followName gives the members of a renamed relation the topic and the tag of its new name. Events keep their tag, because they replace nothing.
@@ -169,11 +173,11 @@ func isComputedAgain(before, after *catalog.Snapshot, view *catalog.Relation) bo
 	})
 }
 
-// planIfChanged returns the plans of a member under an earlier catalog and under the transaction's, if its records to a topic may differ.
+// planIfChanged returns the plans of a member under an earlier catalog and under the transaction's, if its records or exported rows may differ.
 // Otherwise, or if the member cannot send, both are nil.
 func (d *definer) planIfChanged(m *catalog.Member, before *catalog.Snapshot) (was, is *Records) {
 	snap, former := d.s.snapshot(), before.MemberByID(m.ID)
-	if m.Topic == "" || former == nil || former.Topic != m.Topic || d.s.db.o.Catalog.Current().MemberByID(m.ID) == nil {
+	if m.Topic+m.Table == "" || former == nil || former.Topic != m.Topic || d.s.db.o.Catalog.Current().MemberByID(m.ID) == nil {
 		return nil, nil
 	}
 	source, _ := snap.ByID(m.Relation)
@@ -218,7 +222,7 @@ func (d *definer) replaceOutdated() error {
 	isOutdated := func(m *catalog.Member) bool {
 		was, is := d.planIfChanged(m, committed)
 		switch {
-		case is == nil:
+		case is == nil || m.Table != "": // An exporter finds by itself that it must write its table again.
 			return false
 		case is.Retracts():
 			return is.renamesLabels(was) || is.changesFields(was)

@@ -190,7 +190,7 @@ func listGenerated(stream *catalog.Relation) (columns []int, _ error) {
 }
 
 // keepsPublished refuses to change events that a publication has sent, because a stream's feed has no corrections. Its consumers can take
-// a new column or a wider type in later events, but the files of an export have one type for a column.
+// a new column or a wider type in later events, but an export must have each event's values, and its files have one type for a column.
 func (d *definer) keepsPublished(old, next *catalog.Relation, p *restate.Program) error {
 	snap := d.s.snapshot()
 	for _, m := range findMembers(snap, old) {
@@ -202,6 +202,10 @@ func (d *definer) keepsPublished(old, next *catalog.Relation, p *restate.Program
 		}
 		if differs && m.Topic+m.Table != "" {
 			return cannotCorrect(snap, m, old)
+		}
+		if i := slices.Index(p.Changed[len(old.Columns):], true); i >= 0 && m.Table != "" {
+			return cannotCorrect(snap, m, old).WithDetail("The exported events would lack their values of column %q. With OPTIONS (backfill 'false'), "+
+				"a column that is not generated gets values only in later events.", next.Columns[len(old.Columns)+i].Name)
 		}
 	}
 	return nil
