@@ -93,6 +93,10 @@ func testPartitionedExport(t *testing.T, c *nodetest.Sharded, l *lake) {
 	if got := strings.Join(l.files, " "); !testenv.Conformance() && got != "day[-1]:1 day[-1]:1 day[1]:1 day[1]:1 day[None]:1 day[None]:1" { // Spark lists none
 		t.Errorf("the files are %s, want one for each day and shard", got)
 	}
+	// A shard must give a struct's fields the ids that the writer has chosen.
+	nodetest.Exec(t, conn, "CREATE TYPE spot AS (x float8, tags text[]); ALTER TABLE dated ADD place spot", `INSERT INTO dated VALUES (NULL, '(0.5,{a})')`)
+	awaitExport(t, c)
+	l.has(t, "dated", nodetest.Text(t, conn, `SELECT coalesce(at::text, ''), CASE WHEN (place).x = 0.5 THEN '("0.5","{\"a\"}")' END FROM dated`))
 	nodetest.Exec(t, conn, "DROP PUBLICATION lake")
 }
 
