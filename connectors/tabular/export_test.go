@@ -75,11 +75,11 @@ func TestCompositesAreStructs(t *testing.T) {
 		}
 		var got []string
 		err = table.Each(t.Context(), func(_ int64, texts []*string) error {
-			back, err := row.Null, error(nil)
-			if texts[0] != nil {
-				back, err = row.ParseText(cart, *texts[0])
-				got = append(got, back.Text(cart))
+			if texts[0] == nil {
+				return nil
 			}
+			back, err := row.ParseText(cart, *texts[0])
+			got = append(got, back.Text(cart))
 			return err
 		})
 		if err != nil || table.Rows != 2 || !slices.Equal(got, []string{v.Text(cart)}) {
