@@ -14,12 +14,14 @@
 //
 // An Avro or Protobuf schema follows from the columns and from the earlier versions of its subject in the schema registry (subject.go,
 // fields.go). A field's name and number therefore never pass to another column, and its type never gives old records another meaning.
+// Avro's types are those of package nested (avrotypes.go).
 //
 // No history leads across a definition that gives rows other records, such as a rewrite. Either its transaction writes the records for it
 // (rewrite.go), or the new member compares its relation with what the topic has (reconcile.go). sql/schemachange chooses.
 //
 // A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the removal of
-// old history. Records that the endpoint does not accept go to a topic of dead letters (deadletters.go).
+// old history. Records that the endpoint does not accept go to a topic of dead letters (deadletters.go). A record has the body and the
+// headers of its request (request.go).
 //
 // A publication with format = 'iceberg' has an exporter (export.go) instead of a writer. Its tables know their own Positions, so its stored
 // progress only lets the rows of streams expire.
