@@ -14,11 +14,22 @@ import (
 // raise stores why a table may differ from its source, in the same transaction as the change that shows it. The first reason stays.
 // covered says that the pass which is under way reads the source's rows as they are after the cause.
 func (w *worker) raise(t *table, covered bool, format string, args ...any) {
+	if t.setAlarm(covered, format, args...) {
+		w.storeAlarm(t)
+	}
+}
+
+// setAlarm reports whether it has changed the table's state. Any reason says more than writtenHere, which it replaces.
+func (t *table) setAlarm(covered bool, format string, args ...any) bool {
 	repairs := t.Repairs && covered
-	if t.Alarm != "" && t.Repairs == repairs {
-		return
+	if t.Alarm != "" && t.Repairs == repairs && (t.Alarm != writtenHere || format == writtenHere) {
+		return false
 	}
 	t.Alarm, t.Repairs = fmt.Sprintf(format, args...), repairs
+	return true
+}
+
+func (w *worker) storeAlarm(t *table) {
 	w.touch(t)
 	if rel, ok := w.replica.Catalog().ByTopic(t.topic); ok {
 		w.logger.Warn("a table may differ from its source", "table", rel.Name, "reason", t.Alarm)
@@ -73,6 +84,15 @@ func (w *worker) recopy(t *table) {
 	}
 	t.Ready, t.Stale, t.Repairs, t.After, t.Copied = false, true, false, nil, 0
 	w.touch(t)
+}
+
+// beingRecopied is the alarm of a table with Outdated. It ends with the copy, whatever the publications leave out.
+const beingRecopied = "the source has changed its values without sending them, so it is being copied again"
+
+// recopyRewritten is recopy for a table whose values are known to be out of date.
+func (w *worker) recopyRewritten(t *table) {
+	w.recopy(t)
+	t.Outdated = !t.Ready
 }
 
 // canRecopy is false if a copy would add or delete rows that the subscription is meant to leave alone.

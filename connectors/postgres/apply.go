@@ -36,6 +36,8 @@ type table struct {
 	confirmed keySet
 	// check is the comparison with the source that a user waits for.
 	check *check
+	// unstored counts the records that were searched for local writes since the state was stored.
+	unstored int64
 }
 
 // target is a table that is open for writing tuples of one layout.
@@ -282,6 +284,7 @@ func (to target) written(ctx context.Context, old found, r row.Row, tuple []fiel
 		to.changed(old.row, r)
 		to.noteWritten(r)
 	}
+	to.checkComputed()
 	if !unfit(err) {
 		return err
 	}

@@ -146,6 +146,11 @@ func (w *worker) lookForWork(ctx context.Context) error {
 			t.altered = now != t.Fingerprint || len(t.Relaxed) > 0
 		}
 	}
+	for _, t := range w.tables {
+		if err := w.watchLocalWrites(ctx, t); err != nil {
+			return err
+		}
+	}
 	w.takeChecks()
 	if len(w.unseen) == 0 {
 		return nil
@@ -273,13 +278,17 @@ func (w *worker) pastHorizon(ctx context.Context, p *pass) (bool, error) {
 
 func (w *worker) startPass(ctx context.Context, p *pass) error {
 	t, reader := p.t, w.reader
+	if err := w.watchLocalWrites(ctx, t); err != nil { // The pass covers only the writes before it.
+		return err
+	}
 	// The first chunk of a pass under a changed definition alters the table and ends the pass.
 	withRows := (!t.Ready || t.check != nil) && sameShape(p.def.columns(), t.Columns) && (t.Key == nil || slices.Equal(t.Key, p.def.Key))
 	if t.Stale && t.Key != nil && (t.confirmed == nil || t.After == nil) { // an earlier worker's confirmed keys are lost
 		t.confirmed, t.After, t.Copied = keySet{}, nil, 0
 	}
 	if p.whole = withRows && t.After == nil; p.whole {
-		t.Repairs = t.Ready || t.Resync || !t.Partial && p.def.Coverage.Omits == "" // a table that will differ again keeps its alarm
+		// A table that will differ again keeps its alarm. So does one with a first copy, which leaves the rows of local writes alone.
+		t.Repairs = t.Ready || t.Resync || !t.Partial && p.def.Coverage.Omits == "" && (t.Stale || t.Alarm != writtenHere)
 	}
 	if withRows && t.Ready {
 		p.check, p.computed = t.check, p.def.computed(p.rel)
@@ -379,7 +388,7 @@ func (w *worker) stopCopying() {
 }
 
 func (w *worker) markReady(t *table) {
-	t.Ready, t.Stale, t.Resync, t.After, t.confirmed = true, false, false, nil, nil
+	t.Ready, t.Stale, t.Outdated, t.Resync, t.After, t.confirmed = true, false, false, false, nil, nil
 	w.touch(t)
 }
 

@@ -11,7 +11,8 @@
 //	copy.go        the copy of a table's existing rows; load.go writes those of a large table in bulk
 //	progress.go    the stored position and table states; commit.go writes them with the rows
 //	monitor.go     lag, and the alarms of a subscription
-//	alarm.go       the lasting alarm of a table; coverage.go finds what the source did not send; verify.go and resync.go end it
+//	alarm.go       the lasting alarm of a table; coverage.go finds what the source did not send; localwrites.go what others wrote here;
+//	               verify.go and resync.go end it
 //
 // Exactly once: each source transaction is within one transaction here (group.go), which also writes the source's position to the subscription's progress
 // table. A position is confirmed to the source only when it is durable. A worker that meets an error is discarded with its open transaction,

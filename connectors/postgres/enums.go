@@ -235,7 +235,7 @@ func (w *worker) followEnums(ctx context.Context) error {
 	for _, t := range w.tables {
 		changed, stale, err := d.linkEnums(ctx, t)
 		if stale {
-			w.recopy(t)
+			w.recopyRewritten(t)
 		}
 		if changed && err == nil {
 			err = w.storeTable(ctx, t)

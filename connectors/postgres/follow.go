@@ -137,7 +137,7 @@ func (w *worker) follow(ctx context.Context, t *table, def *definition, columns 
 	}
 	_, stale, err := a.linkEnums(ctx, t)
 	if a.recopy || stale {
-		w.recopy(t)
+		w.recopyRewritten(t)
 	}
 	w.touch(t)
 	return err

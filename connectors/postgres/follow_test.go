@@ -68,3 +68,18 @@ func TestNewKeysDoNotDoubleRows(t *testing.T) {
 	p.local("SELECT resync_table('t')")
 	p.sound("t")
 }
+
+func TestATableHasAnAlarmUntilRewrittenValuesArrive(t *testing.T) {
+	p := newPair(t)
+	p.source("CREATE TABLE t (id int PRIMARY KEY, v text); INSERT INTO t VALUES (1, 'A')")
+	p.subscribe()
+	p.local("ALTER SUBSCRIPTION s DISABLE")
+	other := p.connect(p.dsn)
+	p.text(other, "BEGIN; SELECT pg_current_xact_id()") // It holds up the copy.
+	p.source("ALTER TABLE t ALTER v TYPE text USING lower(v); INSERT INTO t VALUES (2, 'b')")
+	p.local("ALTER SUBSCRIPTION s ENABLE")
+	p.await(p.here, "SELECT v FROM t", "A\nb")
+	p.alarmed("t", "copied again")
+	p.text(other, "ROLLBACK")
+	p.sound("t")
+}

@@ -156,3 +156,11 @@ func (a *alteration) addFormula(ctx context.Context, at attribute) (added bool, 
 	}
 	return err == nil, nil
 }
+
+// checkComputed raises the alarm if a formula has failed for a row that was just written.
+func (to target) checkComputed() {
+	if to.Uncomputed != nil {
+		to.alarm("a generated column is NULL in a row for which it cannot be computed (%.200s)", to.Uncomputed)
+		to.Uncomputed = nil
+	}
+}

@@ -75,5 +75,7 @@ func (to target) load(p *pass, c chunk) (ok bool, err error) {
 			parsed = append(parsed, r)
 		}
 	}
-	return to.Load(parsed)
+	ok, err = to.Load(parsed)
+	to.checkComputed()
+	return ok, err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/sql/write"
@@ -64,12 +65,16 @@ type tableState struct {
 	Stale    bool     `json:"stale,omitempty"`
 	Copied   int64    `json:"copied"`
 	Estimate int64    `json:"estimate"`
+	// Outdated says that the copy in progress replaces values that the source has changed without sending them.
+	Outdated bool `json:"outdated,omitempty"`
 	// Reselected is the source's LSN at the newest reselect.
 	Reselected lsn `json:"reselected,omitempty"`
 	// Truncated is the source's transaction that truncated the table last.
 	Truncated uint32 `json:"truncated,omitempty"`
 	// Relaxed are the attributes whose NOT NULL was dropped here because of a row, until the source's definition has been read again.
 	Relaxed []int16 `json:"relaxed,omitempty"`
+	// Searched has, for each partition of the topic, the offset up to which it was searched for local writes; nil: not yet.
+	Searched []int64 `json:"searched,omitempty"`
 	// Alarm says why the table may differ from its source. Repairs says that it ends with the copy that is under way.
 	Alarm   string `json:"alarm,omitempty"`
 	Repairs bool   `json:"repairs,omitempty"`
@@ -80,6 +85,7 @@ type tableState struct {
 
 // progress is the content of a subscription's progress table.
 type progress struct {
+	log      log.Log
 	replica  *session.Replica
 	sub      *catalog.Subscription
 	position position
@@ -94,8 +100,8 @@ func (p *progress) open(ctx context.Context) (*write.Table, error) {
 	return p.replica.Table(ctx, rel)
 }
 
-func loadProgress(ctx context.Context, r *session.Replica, sub *catalog.Subscription) (*progress, error) {
-	p := &progress{replica: r, sub: sub, tables: map[uint32]*table{}}
+func loadProgress(ctx context.Context, l log.Log, r *session.Replica, sub *catalog.Subscription) (*progress, error) {
+	p := &progress{log: l, replica: r, sub: sub, tables: map[uint32]*table{}}
 	w, err := p.open(ctx)
 	if err != nil {
 		return nil, err
@@ -151,6 +157,7 @@ func (p *progress) storeTable(ctx context.Context, t *table) error {
 	if err != nil {
 		return err
 	}
+	t.unstored = 0
 	return p.store(ctx, t.oid, string(state))
 }
 
@@ -180,7 +187,7 @@ func (p *progress) storeCopying(ctx context.Context, tables []delta.RelationID) 
 	return p.replica.PutSubscription(ctx, &next)
 }
 
-// releaseCopied lets queries read the tables whose first copy has been committed. No transaction may be open.
+// releaseCopied lets queries read the tables whose first copy or resync has been committed. No transaction may be open.
 func (p *progress) releaseCopied(ctx context.Context) error {
 	sub, ok := p.replica.Catalog().Subscription(p.sub.Name)
 	if !ok || len(sub.Copying) == 0 {

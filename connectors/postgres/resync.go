@@ -66,5 +66,6 @@ func (x *statement) resync(ctx context.Context, d *definer, p *progress, publish
 	}
 	t.Ready, t.Partial, t.Accepted, t.Repairs, t.After, t.Copied = false, false, false, false, nil, 0
 	t.Stale, t.Resync, t.Estimate = true, true, published[own].Estimate
+	x.sub.Copying = append(slices.Clip(x.sub.Copying), x.Table.OID())
 	return p.storeTable(ctx, t)
 }

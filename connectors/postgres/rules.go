@@ -68,7 +68,7 @@ func (w *worker) dropRule(ctx context.Context, r *staleRule) error {
 	if err := w.replica.Define(ctx, r.drop); err != nil {
 		return err
 	}
-	stored, err := loadProgress(ctx, w.replica, w.sub) // The worker's own state has changes that were rolled back.
+	stored, err := loadProgress(ctx, w.log, w.replica, w.sub) // The worker's own state has changes that were rolled back.
 	if err != nil {
 		return err
 	}

@@ -206,7 +206,10 @@ func (x *statement) store(ctx context.Context, change func(*progress) error) err
 		return err
 	}
 	x.sub = stored
-	p, err := loadProgress(ctx, x.replica, &x.sub)
+	p, err := loadProgress(ctx, x.subscriber.o.Log, x.replica, &x.sub)
+	if err == nil { // The statement may end the alarm of an earlier write.
+		_, err = p.storeLocalWrites(ctx)
+	}
 	if err == nil && change != nil {
 		err = change(p)
 	}
@@ -341,8 +344,7 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 	switch {
 	case err != nil:
 		return err
-	case x.What == plan.ResyncTable:
-	case stale:
+	case stale && x.What != plan.ResyncTable:
 		return errs.SQL(codes.ObjectNotInPrerequisiteState, "table %q has rows, which a copy would mix with the source's", rel.Name).
 			WithHint("Here: TRUNCATE %s; or repeat the statement WITH (copy_data = false), and then make the table equal to its source: %s",
 				qualified(rel.Schema, rel.Name), resyncCall(rel))
@@ -357,6 +359,9 @@ func (x *statement) addTable(ctx context.Context, d *definer, p *progress, def *
 	}
 	p.tables[t.oid] = t
 	if _, _, err := d.linkEnums(ctx, t); err != nil {
+		return err
+	}
+	if err := p.beginSearch(ctx, t); err != nil {
 		return err
 	}
 	return p.storeTable(ctx, t)

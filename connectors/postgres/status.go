@@ -110,6 +110,9 @@ func (t *table) shown(copying bool) pgcatalog.SubscribedTable {
 	} else if copying {
 		out.State = "copying"
 	}
+	if t.Alarm == "" && t.Outdated && !t.Ready {
+		out.Alarm = beingRecopied
+	}
 	return out
 }
 

@@ -30,8 +30,8 @@ const (
 type Options struct {
 	Database *session.Database
 	Catalog  *catalog.Catalog
-	// Secrets keeps the connection strings.
-	Secrets log.PropertyStore
+	// Log has the tables' topics, and keeps the connection strings as properties.
+	Log log.Log
 	// Dir takes temporary files.
 	Dir    string
 	Logger *slog.Logger
@@ -95,7 +95,7 @@ func (s *Subscriber) Run(ctx context.Context) error {
 func secretName(sub *catalog.Subscription) string { return fmt.Sprintf("subscription/%d", sub.ID) }
 
 func (s *Subscriber) connection(sub *catalog.Subscription) string {
-	if whole, ok := s.o.Secrets.Properties().Values[secretName(sub)]; ok {
+	if whole, ok := s.o.Log.Properties().Values[secretName(sub)]; ok {
 		return string(whole)
 	}
 	return sub.Connection
@@ -103,7 +103,7 @@ func (s *Subscriber) connection(sub *catalog.Subscription) string {
 
 // setConnection stores a connection string; nil removes it.
 func (s *Subscriber) setConnection(ctx context.Context, sub *catalog.Subscription, whole []byte) error {
-	return s.o.Secrets.ChangeProperties(ctx, func(*log.Properties) (map[string][]byte, error) {
+	return s.o.Log.ChangeProperties(ctx, func(*log.Properties) (map[string][]byte, error) {
 		return map[string][]byte{secretName(sub): whole}, nil
 	})
 }
@@ -120,7 +120,7 @@ func (s *Subscriber) start(ctx context.Context, sub *catalog.Subscription) {
 		run.status.mu.State = stateConnecting
 	}
 	r := s.replica(sub)
-	p, err := loadProgress(ctx, r, sub)
+	p, err := loadProgress(ctx, s.o.Log, r, sub)
 	r.Close()
 	if err == nil { // the worker reports an error
 		run.status.load(p)
@@ -146,6 +146,7 @@ func (s *Subscriber) start(ctx context.Context, sub *catalog.Subscription) {
 		if sub.Enabled {
 			s.supervise(ctx, sub, &run.status, logger)
 		}
+		s.watchDisabled(ctx, sub, &run.status, logger)
 		monitoring.Wait()
 	})
 }
@@ -220,9 +221,12 @@ func (s *Subscriber) work(ctx context.Context, sub *catalog.Subscription, st *st
 		return errs.SQL(codes.InsufficientPrivilege, "the owner of subscription %q is no longer a superuser", sub.Name).
 			WithHint("Here: ALTER SUBSCRIPTION %s OWNER TO a superuser.", sql.Quote(sub.Name))
 	}
-	p, err := loadProgress(ctx, r, sub)
+	p, err := loadProgress(ctx, s.o.Log, r, sub)
 	if err == nil {
 		err = p.releaseCopied(ctx)
+	}
+	if err == nil { // The source may stay unreachable.
+		_, err = p.commitLocalWrites(ctx)
 	}
 	if err != nil {
 		return err
@@ -260,6 +264,8 @@ func (s *Subscriber) Status(id delta.RelationID) pgcatalog.SubscriptionStatus {
 	for i, t := range st.Tables {
 		if rel, ok := snap.ByTopic(t.Topic); !ok {
 			dropped, st.Tables[i].Alarm = dropped+1, ""
+		} else if t.Alarm == beingRecopied {
+			st.Tables[i].Alarm = fmt.Sprintf("table %q differs from its source: %s", rel.Name, t.Alarm)
 		} else if t.Alarm != "" {
 			st.Tables[i].Alarm = fmt.Sprintf("table %q may differ from its source: %s. Here: %s", rel.Name, t.Alarm, resyncCall(rel))
 		}

@@ -60,7 +60,7 @@ func TestUnchangedValuesOfATransactionThatWaits(t *testing.T) {
 	p.local("DELETE FROM t WHERE id <= 2", "UPDATE t SET big = 'stale'")
 	other := p.connect(p.dsn)
 	p.text(other, "BEGIN; SELECT pg_current_xact_id()")
-	p.local("SELECT resync_table('t')")
+	p.local("SELECT resync_table('t')", "SET miracledb.read = stale")
 	p.synchronous()
 	p.commit("UPDATE t SET n = 1 WHERE id IN (1, 3)", "UPDATE t SET id = 5 WHERE id = 2",
 		fmt.Sprintf("UPDATE t SET big = reverse(%s) WHERE id = 4; UPDATE t SET n = 2 WHERE id = 4", toasted))

@@ -143,7 +143,7 @@ func (n *Node) openTerm() *term {
 	t.Database = session.New(n.sessionOptions(t, tables))
 	t.hub = n.newHub(t.Database)
 	if t.Leads {
-		t.subscriber = postgres.New(postgres.Options{Database: t.Database, Catalog: n.Catalog, Secrets: t.Log, Paused: n.dir.Paused, Dir: n.dir.Join("subscriptions"), Logger: n.slog,
+		t.subscriber = postgres.New(postgres.Options{Database: t.Database, Catalog: n.Catalog, Log: t.Log, Paused: n.dir.Paused, Dir: n.dir.Join("subscriptions"), Logger: n.slog,
 			Confirm: n.confirmTerm(t)})
 		t.Database.SetSubscriber(t.subscriber)
 	}

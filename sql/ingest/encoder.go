@@ -29,6 +29,8 @@ type Encoder struct {
 	Codec record.Codec
 	// Rewritten has the relations whose rows were all copied by ALTER TABLE. Their records get rewrittenHeader.
 	Rewritten map[delta.RelationID]bool
+	// Replicated says that a subscription writes the records. The first of each batch gets replicatedHeader.
+	Replicated bool
 	// DeletedTopics has the ids of the topics that the transaction deletes. Their raw records are left out, as a dropped table's rows are.
 	DeletedTopics []string
 	// EventsInOrder begins a new batch whenever a keyed stream's next event goes to another partition. The batches of an append take effect
@@ -137,6 +139,9 @@ func (e *Encoder) addAt(timestamp int64, p log.Partition, key, value []byte, hea
 	}
 	if e.marksProducer && s.builder.Count() == 0 {
 		headers = append(slices.Clip(headers), record.Header{Key: []byte(producerHeader)})
+	}
+	if e.Replicated && s.builder.Count() == 0 && p.Topic != log.CatalogTopicID {
+		headers = append(slices.Clip(headers), flagHeader(replicatedHeader))
 	}
 	e.marksProducer = false
 	s.builder.Add(timestamp, key, value, headers...)

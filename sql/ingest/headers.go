@@ -22,6 +22,8 @@ const (
 	rewrittenHeader = "miracledb.rewritten"
 	// retiredHeader marks the tombstone of a key that a rewrite has ended: see RetiredKey.
 	retiredHeader = "miracledb.retired"
+	// replicatedHeader marks the first record of a batch that a subscription has written.
+	replicatedHeader = "miracledb.replicated"
 	// publishedHeader marks a record that a publication has added to SQL's transaction. It is no row yet, and is read as a producer's record.
 	publishedHeader = "miracledb.published"
 )
@@ -78,6 +80,22 @@ func flagHeader(name string) record.Header { return record.Header{Key: []byte(na
 
 func hasHeader(r record.Record, name string) bool {
 	return slices.ContainsFunc(r.Headers, func(h record.Header) bool { return string(h.Key) == name })
+}
+
+// HasLocalWrite reports whether a batch of a table's topic changes rows, and is not from a subscription. it is scratch memory.
+func HasLocalWrite(it *record.Iterator, b record.Batch) (bool, error) {
+	if err := it.Reset(b); err != nil {
+		return false, err
+	}
+	for it.Next() {
+		switch r := it.Record(); {
+		case hasHeader(r, replicatedHeader):
+			return false, nil
+		case !hasHeader(r, rewrittenHeader) && !isRetired(&r):
+			return true, nil
+		}
+	}
+	return false, it.Err()
 }
 
 // tombstoneKey returns a tombstone's key, as a JSON string if textKeyHeader says that it is plain text.

@@ -11,7 +11,7 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// A subscription copies a table in many transactions. Until the first copy is complete, the table and its views have a part of the source's
+// A subscription copies a table in many transactions. Until the first copy or a resync is complete, the table and its views have a part of the source's
 // rows, which only a stale read may see.
 
 const (

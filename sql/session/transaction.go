@@ -69,6 +69,7 @@ func (s *Session) begin() *txn.Tx {
 	if s.tx == nil {
 		s.level = s.parsedSettings().isolation
 		s.tx = s.db.o.Sequencer.Begin(isolation(s.level)).WithOwner(s.lockOwner)
+		s.tx.Replicated = s.replicates
 		s.txStart = s.db.o.Clock.Now()
 		s.readOnly, s.deferrable = s.parsedSettings().readOnly, s.parsedSettings().deferrable
 		s.settings.Begin()

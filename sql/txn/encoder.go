@@ -148,6 +148,7 @@ func (e *encoder) start(finishing bool) (err error) {
 		p.records = ingest.NewEncoder(e.now, e.partitions, 0)
 		p.records.Codec = record.Snappy
 	}
+	p.records.Replicated = e.tx.Replicated
 	// The map tx.rewritten is shared only during the commit. Until then, statements may change it while the piece is encoded.
 	if finishing {
 		p.records.Rewritten, p.records.DeletedTopics = e.tx.rewritten, e.tx.listDeletedTopics()

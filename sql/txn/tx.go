@@ -46,6 +46,8 @@ type Tx struct {
 	// CommitTime, unless it is zero, is the time that will be passed to Commit. Bulk inserts can then encode their records before the
 	// commit.
 	CommitTime time.Time
+	// Replicated says that the transaction is a subscription's: see ingest.Encoder.Replicated.
+	Replicated bool
 	// Mark, if it is not nil, returns a batch that becomes a part of the commit's append. It does not make the transaction Dirty.
 	Mark    func() (log.PartitionBatch, error)
 	request *Request // nil unless it writes the records of a client

@@ -1,7 +1,10 @@
 package write
 
 import (
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -212,10 +215,28 @@ func (d *Database) rules(rel *catalog.Relation) (*ingest.Rules, error) {
 	return rules, nil
 }
 
+// generate fills a row's generated columns. A replicated row exists on its source even if a formula fails for it, as that of a virtual column
+// may, so the column is then NULL.
+func (t *Table) generate(r row.Row) error {
+	if t.origin != CDC {
+		return t.rules.Generate(r)
+	}
+	for _, g := range t.rules.Generated {
+		v, err := g.Value(r)
+		if e, ok := errors.AsType[*errs.Error](err); ok && strings.HasPrefix(string(e.State), "22") {
+			v, t.Uncomputed = row.Null, fmt.Errorf("column %q: %w", t.Relation.Columns[g.Column].Name, err)
+		} else if err != nil {
+			return err
+		}
+		r[g.Column] = v
+	}
+	return nil
+}
+
 // validate fills a new row's generated columns, and checks its domains, NOT NULL and CHECK constraints.
 func (t *Table) validate(r row.Row) error {
 	rel := t.Relation
-	if err := t.rules.Generate(r); err != nil {
+	if err := t.generate(r); err != nil {
 		return err
 	}
 	for _, check := range t.rules.Checks {

@@ -146,6 +146,8 @@ type Table struct {
 	Defaulted []int
 	// Receipt is the outcome of the last event that was inserted into a keyed stream.
 	Receipt ingest.Receipt
+	// Uncomputed is why a generated column of a replicated row was left NULL. The caller clears it.
+	Uncomputed error
 }
 
 // Table opens a relation for writing. It fails with 42809 if the relation's rows are computed from other relations.

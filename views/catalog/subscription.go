@@ -29,7 +29,7 @@ type Subscription struct {
 	LocalOrigin bool `json:"local_origin,omitempty"`
 	// AllowInexact accepts tables whose queries can give other results than on the source.
 	AllowInexact bool `json:"allow_inexact,omitempty"`
-	// Copying has the OIDs of the tables whose first copy is not complete.
+	// Copying has the OIDs of the tables whose first copy or resync is not complete.
 	Copying []delta.RelationID `json:"copying,omitempty"`
 	// WALAlarm is the number of bytes of WAL that the slot may retain before an alarm is raised.
 	WALAlarm int64 `json:"wal_alarm"`
