@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"fmt"
+	"sort"
 	"strings"
 	"sync"
 	"time"
@@ -18,13 +19,15 @@ import (
 	"github.com/miracledb/miracledb/views/version"
 )
 
-// Most rejected records are faulty. This file raises alarms for those that are not, and that leave a table with rows which its source has
-// deleted. A TRUNCATE supersedes them.
+// Most rejected records are faulty. This file raises alarms for those that are not, and that leave a table different from its source. A
+// TRUNCATE supersedes them, and so does a retry that finds none of them to matter any more.
 
 // unapplied says which such records a table has.
 type unapplied struct {
 	truncate, twoReadings bool
-	searched              int // the number of all its rejected records
+	// change is the reason of the first other change event of Debezium, or "".
+	change   string
+	searched int // the number of all its rejected records
 }
 
 // rejectedSearches remembers the last search of each table's rejected records, of which there may be millions.
@@ -76,8 +79,22 @@ func (n *Node) raiseRejectedAlarms(v httpapi.Viewer, raise func(severity, messag
 			raise("error", fmt.Sprintf("table %q has rejected records whose keys name either of two rows", table.Name),
 				"Give the table the key_format of its producers, and call retry_rejected.")
 		}
+		if search.found.change != "" && v.Sees(table) {
+			message, hint := describeUnapplied(table, rejected, search.found.change)
+			raise("error", message, hint)
+		}
 	}
 	n.rejected.last = slow
+}
+
+// describeUnapplied leaves out the reason of an event that was not applied, because it may quote a value.
+func describeUnapplied(table, rejected *catalog.Relation, reason string) (message, hint string) {
+	if ingest.IsPartial(reason) {
+		return fmt.Sprintf("table %q differs from its source: a change event was %s", table.Name, reason),
+			fmt.Sprintf("Add or rename the column as on the source, or list the field in the table's option %s. Then call retry_rejected.", mapping.IgnoredFields)
+	}
+	return fmt.Sprintf("table %q has rejected a change event, and may differ from its source", table.Name),
+		fmt.Sprintf("%s has the reason. Correct the table, or the row on the source. Then call retry_rejected.", rejected.Name)
 }
 
 func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Relation) (found unapplied, err error) {
@@ -86,6 +103,8 @@ func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Rel
 	}
 	it := tables.Scan(rejected.ID, nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
+	var codec *ingest.Codec
+	superseded := supersededRecords{n.Log, table.Topic, rejected.Truncated, map[int32]int64{}}
 	for it.Next() {
 		found.searched++
 		r, err := rows.Decode(rejected, it.Value())
@@ -94,14 +113,48 @@ func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Rel
 		}
 		reason := r[0].Str()
 		isTruncate, hasTwoReadings := strings.HasPrefix(reason, mapping.TruncateEvent), strings.HasPrefix(reason, ingest.TwoReadings)
-		if !isTruncate && !hasTwoReadings {
+		if !isTruncate && !hasTwoReadings && found.change != "" {
 			continue
 		}
-		// A record whose Position is forgotten is older than the last TRUNCATE, if there was one.
-		at, _ := n.Log.PositionOf(log.Partition{Topic: table.Topic, Index: int32(r[rejected.Key[0]].Int())}, r[rejected.Key[1]].Int())
-		if rejected.Truncated == 0 || at.Sequence > rejected.Truncated {
+		if superseded.has(int32(r[rejected.Key[0]].Int()), r[rejected.Key[1]].Int()) {
+			continue
+		}
+		if isTruncate || hasTwoReadings {
 			found.truncate, found.twoReadings = found.truncate || isTruncate, found.twoReadings || hasTwoReadings
+			continue
+		}
+		if codec == nil {
+			if codec, err = n.codec(table); err != nil {
+				return found, err
+			}
+		}
+		if isChange, err := codec.IsChangeEvent(r); err != nil {
+			return found, err
+		} else if isChange {
+			found.change = strings.Clone(reason)
 		}
 	}
 	return found, nil
+}
+
+// supersededRecords are the records of a topic up to the append with a sequence. ends caches the offset after them in each partition.
+type supersededRecords struct {
+	log      log.Log
+	topic    log.TopicID
+	sequence uint64
+	ends     map[int32]int64
+}
+
+func (s supersededRecords) has(partition int32, offset int64) bool {
+	end, isKnown := s.ends[partition]
+	if !isKnown && s.sequence != 0 {
+		p := log.Partition{Topic: s.topic, Index: partition}
+		bounds, _ := s.log.Bounds(p) // Without bounds, no record is superseded.
+		end = int64(sort.Search(int(bounds.End), func(offset int) bool {
+			at, _ := s.log.PositionOf(p, int64(offset)) // A record whose Position is forgotten is older than all others.
+			return at.Sequence > s.sequence
+		}))
+		s.ends[partition] = end
+	}
+	return offset < end
 }

@@ -34,7 +34,7 @@ func (p *Procedures) repairLost(ctx context.Context, rel *catalog.Relation) (int
 	if err != nil {
 		return 0, err
 	}
-	lost, err := ingest.FindLost(ctx, p.o.Log, codec, offsets, rejected.Truncated)
+	lost, err := ingest.FindLost(ctx, p.o.Log, codec, offsets.Offsets, rejected.Truncated)
 	if err != nil {
 		return 0, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
@@ -57,19 +58,52 @@ func (p *Procedures) RetryRejected(ctx context.Context, st *plan.RetryRejected) 
 		return nil, cmp.Or(err, countErr)
 	}
 	accepted := min(max(before-after, 0), done.Copied) // a copy may break UNIQUE or FOREIGN KEY, and others may be rejected meanwhile
+	if rel.Kind == catalog.Table && after > 0 && done.Open == 0 {
+		if err := p.supersede(ctx, rel, offsets.Offsets); err != nil {
+			return nil, err
+		}
+	}
 	return row.Row{row.NewInt(repaired + accepted), row.NewInt(done.Superseded), row.NewInt(after - done.Superseded)}, nil
 }
 
-// rejectedOffsets returns the rising offsets of the rejected records of each partition, once all appends are applied, and their number.
-func (p *Procedures) rejectedOffsets(ctx context.Context, rejected *catalog.Relation) (offsets map[int32][]int64, n int64, err error) {
-	if _, err := p.o.Sequencer.AwaitAllApplied(ctx); err != nil {
-		return nil, 0, err
+// supersede stores that a table lacks nothing of the rejected records up to the last of some, which ends their alarm.
+func (p *Procedures) supersede(ctx context.Context, table *catalog.Relation, offsets map[int32][]int64) error {
+	var last uint64
+	for i, list := range offsets {
+		// A record whose Position is forgotten is older than all others.
+		at, _ := p.o.Log.PositionOf(log.Partition{Topic: table.Topic, Index: i}, list[len(list)-1])
+		last = max(last, at.Sequence)
 	}
-	offsets = map[int32][]int64{}
+	if err := p.s.Commit(ctx); err != nil { // The lock of definitions comes before those of tables.
+		return err
+	}
+	if err := p.changer.Lock(ctx); err != nil {
+		return err
+	}
+	rejected, ok := p.s.Catalog().RejectedOf(table.ID)
+	if ok && rejected.Truncated < last {
+		next := *rejected
+		next.Truncated = last
+		if err := p.changer.Redefine(ctx, &next); err != nil {
+			return err
+		}
+	}
+	return p.s.Commit(ctx)
+}
+
+// rejectedOffsets returns the rejected records once all appends are applied, and their number.
+func (p *Procedures) rejectedOffsets(ctx context.Context, rejected *catalog.Relation) (found ingest.Rejected, n int64, err error) {
+	if _, err := p.o.Sequencer.AwaitAllApplied(ctx); err != nil {
+		return found, 0, err
+	}
+	found = ingest.Rejected{Offsets: map[int32][]int64{}, Partial: map[int32][]int64{}}
 	err = p.s.Written().Statement(write.Record).Each(ctx, rejected, func(r row.Row) error {
-		partition := int32(r[catalog.RejectedKey[0]].Int())
-		offsets[partition], n = append(offsets[partition], r[catalog.RejectedKey[1]].Int()), n+1
+		partition, offset := int32(r[catalog.RejectedKey[0]].Int()), r[catalog.RejectedKey[1]].Int()
+		found.Offsets[partition], n = append(found.Offsets[partition], offset), n+1
+		if ingest.IsPartial(r[0].Str()) {
+			found.Partial[partition] = append(found.Partial[partition], offset)
+		}
 		return nil
 	})
-	return offsets, n, err
+	return found, n, err
 }

@@ -76,7 +76,7 @@ type RecordChange struct {
 	Generated bool
 }
 
-// Fault is a record that cannot enter its relation.
+// Fault is a record that cannot enter its relation, or that has entered it only in part (IsPartial).
 type Fault struct {
 	// Index is the record's place in its batch; Offset and Timestamp (Unix milliseconds) are the record's own.
 	Index     int32
@@ -110,12 +110,14 @@ type Decoded struct {
 	provisional bool
 }
 
-// FirstFault is the fault of the earliest record, nil for none.
+// FirstFault is the fault of the earliest record that is not applied, nil for none.
 func (d *Decoded) FirstFault() *Fault {
-	if len(d.Faults) == 0 {
-		return nil
+	for i := range d.Faults {
+		if !IsPartial(d.Faults[i].Reason) {
+			return &d.Faults[i]
+		}
 	}
-	return &d.Faults[0]
+	return nil
 }
 
 // Place says where a batch is in the log.
@@ -148,6 +150,8 @@ type Codec struct {
 	rowID            int // the index of the hidden column _rowid, or -1
 	// generatedRowID says that the row decoded last got its _rowid from the record's partition and offset.
 	generatedRowID bool
+	// omitted is the mapping.Record.Omitted of the record decoded last.
+	omitted string
 	// scratchRow is the memory of every decoded row during DecodeEncoded, and otherwise nil.
 	scratchRow row.Row
 	retried    []Retried
@@ -287,9 +291,11 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 		if reason == "" {
 			reason = cmp.Or(c.canonicalKeyFault(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, r, at))
 		}
+		if listed := cmp.Or(reason, c.partialReason()); listed != "" {
+			d.Faults = append(d.Faults, NewFault(index, *r, listed))
+			size += changeBytes + limit.Bytes(len(r.Key)+len(r.Value)+len(listed))
+		}
 		if reason != "" {
-			d.Faults = append(d.Faults, NewFault(index, *r, reason))
-			size += changeBytes + limit.Bytes(len(r.Key)+len(r.Value)+len(reason))
 			return nil
 		}
 		ch := RecordChange{Relation: c.Relation, Index: index, Generated: c.generatedRowID}

@@ -107,8 +107,7 @@ func TestAnUnappliedDeleteIsAnAlarm(t *testing.T) {
 	s := start(t)
 	wantAlarm := func(table string, want bool) {
 		t.Helper()
-		nodetest.Text(t, s.conn, "TABLE "+table+"__rejected")
-		if health := fixture.MustAsk(t, s.HTTP, "GET", "/v1/health", ""); strings.Contains(health, `table \"`+table+`\" has rejected`) != want {
+		if health := s.health(); strings.Contains(health, `table \"`+table+`\" has rejected`) != want {
 			t.Errorf("the alarm of %s is not %v: %s", table, want, health)
 		}
 	}

@@ -51,6 +51,7 @@ type mappingDecoder struct {
 func newMappingDecoder(c *Codec, defaults row.Row, w Writers) *mappingDecoder {
 	rel := c.Relation
 	o := mapping.Options{Relation: rel.Options, Defaults: defaults, RowID: c.rowID >= 0, Released: rel.Mapping < catalog.TextSemantics, Session: c.session}
+	o.Replica = rel.Kind == catalog.Table && rel.Mapping >= catalog.ExactSemantics
 	m := &mappingDecoder{Codec: c, keyFormat: rel.Options[mapping.KeyFormat]}
 	for i, col := range rel.Columns {
 		o.Columns = append(o.Columns, col.Options)
@@ -228,7 +229,7 @@ func (m *mappingDecoder) decode(r record.Record, at Place) (_ row.Row, _ outcome
 
 // decodeChange is decode before generated columns and constraints.
 func (m *mappingDecoder) decodeChange(r record.Record, at Place, anyJSON bool) (into row.Row, deleted bool, reason string) {
-	m.generatedRowID = false
+	m.generatedRowID, m.omitted = false, ""
 	if reason := rejectedByWriter(r); reason != "" {
 		return nil, false, reason
 	}
@@ -249,6 +250,7 @@ func (m *mappingDecoder) decodeChange(r record.Record, at Place, anyJSON bool) (
 		return nil, false, err.Error()
 	}
 	copy(into, v.Row)
+	m.omitted = v.Omitted
 	for i := 0; m.scratchRow == nil && i < len(into); i++ {
 		into[i] = row.Own(into[i])
 	}

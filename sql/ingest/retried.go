@@ -64,7 +64,7 @@ func (c *Codec) findRowKey(r record.Record, partition int32) (key []byte, passes
 	}
 	m, at := c.decoder, Place{Topic: c.Relation.Topic, Partition: partition}
 	into, deleted, reason := m.decodeChange(r, at, true)
-	passes = reason == ""
+	passes = reason == "" && c.omitted == ""
 	if passes && !deleted {
 		passes = c.rules.Generate(into) == nil && c.Invalid(into) == ""
 	}

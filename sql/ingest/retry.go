@@ -41,23 +41,32 @@ type Retries struct {
 	Copied int64
 	// Superseded are the records that pass now, but whose row a later record, TRUNCATE or erasure has changed.
 	Superseded int64
+	// Open are the records that neither were copied nor are known to be superseded.
+	Open int64
 }
 
-// Retry produces a copy of each rejected record that passes the rules of the codec's relation. rejected has their offsets, ascending, for
-// each partition. A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of its
+// Rejected has the offsets of a relation's rejected records, ascending, for each partition. Partial has those that were applied all the same.
+type Rejected struct{ Offsets, Partial map[int32][]int64 }
+
+// Retry produces a copy of each rejected record that passes the rules of the codec's relation.
+// A copy is an ordinary record, so views, subscribers and replays need no rule for it. It must not undo a later change of its
 // row: for a table, the topic is read to its end, and the append is conditional on that end. truncated is the sequence of the last append
 // before the table's last TRUNCATE. A record from before an erasure of its key is superseded too: it could not be read then.
 //
 // Errors: 40001 when other writers keep appending first, and those of the log. The copies made until then stay.
-func Retry(ctx context.Context, l log.Log, c *Codec, rejected map[int32][]int64, truncated uint64, erasures []*catalog.Erasure) (Retries, error) {
+func Retry(ctx context.Context, l log.Log, c *Codec, rejected Rejected, truncated uint64, erasures []*catalog.Erasure) (Retries, error) {
 	topic, ok := l.TopicByID(c.Relation.Topic)
 	if !ok || c.decoder == nil {
 		return Retries{}, errs.SQL(codes.UndefinedTable, "topic %q does not exist", c.Relation.TopicName)
 	}
-	r := &retry{log: l, codec: c, rejected: rejected, truncated: truncated, copied: map[int32]map[int64]bool{}, next: make([]int64, topic.Partitions)}
+	r := &retry{log: l, codec: c, rejected: rejected.Offsets, partial: rejected.Partial, truncated: truncated, copied: map[int32]map[int64]bool{}, next: make([]int64, topic.Partitions)}
 	r.erased = catalog.KeysByRelation(slices.DeleteFunc(slices.Clone(erasures), func(e *catalog.Erasure) bool { return e.Topic != topic.ID }))
 	for {
-		if err := r.gather(ctx); err != nil || len(r.candidates) == 0 {
+		if err := r.gather(ctx); err != nil {
+			return r.counts, err
+		}
+		if len(r.candidates) == 0 {
+			err := r.countUnread()
 			return r.counts, err
 		}
 		for list := r.candidates; len(list) > 0; { // Each append takes candidates of one partition, up to retryBatch bytes.
@@ -81,6 +90,7 @@ type retry struct {
 	log       log.Log
 	codec     *Codec
 	rejected  map[int32][]int64
+	partial   map[int32][]int64
 	truncated uint64
 	erased    map[*catalog.Relation]catalog.ErasedKeys
 	copied    map[int32]map[int64]bool
@@ -115,12 +125,13 @@ func (o recordOrder) before(p recordOrder) bool {
 	return o.partition == p.partition && o.offset < p.offset
 }
 
-// candidate is a rejected record that passes now.
+// candidate is a rejected record that passes now, or one that still fails and that a later record may have superseded.
 type candidate struct {
 	recordOrder
 	record record.Record // with the headers of its copy
 	rowKey string        // its heap key, or "" if no other record can change its row
 	size   int
+	fails  bool
 }
 
 // each calls fn with the committed records of a partition from an offset on that took effect at or after a Position, until it returns
@@ -191,7 +202,28 @@ func (r *retry) isRejected(o recordOrder) bool {
 	return found && !r.copied[o.partition][o.offset]
 }
 
-// gather collects the next rejected records that pass now, up to retryMemory.
+// isApplied reports whether a record has changed its row.
+func (r *retry) isApplied(o recordOrder) bool {
+	_, isPartial := slices.BinarySearch(r.partial[o.partition], o.offset)
+	return isPartial || !r.isRejected(o)
+}
+
+// countUnread counts the rejected records before the topic's start or behind an open transaction as Open. Any other that gather has not met was
+// removed by compaction, which a later record of its key has caused.
+func (r *retry) countUnread() error {
+	for i, offsets := range r.rejected {
+		bounds, err := r.log.Bounds(log.Partition{Topic: r.codec.Relation.Topic, Index: i})
+		if err != nil {
+			return err
+		}
+		first, _ := slices.BinarySearch(offsets, bounds.Start)
+		end, _ := slices.BinarySearch(offsets, r.next[i])
+		r.counts.Open += int64(len(offsets) - max(end-first, 0))
+	}
+	return nil
+}
+
+// gather collects the next candidates, up to retryMemory.
 func (r *retry) gather(ctx context.Context) (err error) {
 	r.candidates = nil
 	r.newest = map[string]recordOrder{}
@@ -212,10 +244,15 @@ func (r *retry) gather(ctx context.Context) (err error) {
 				return true, nil
 			}
 			key, passes, err := r.codec.findRowKey(rec, o.partition)
-			if passes && (o.at.Sequence <= r.truncated || r.isErased(o, rec)) {
+			switch isTruncated := o.at.Sequence <= r.truncated; {
+			case passes && (isTruncated || r.isErased(o, rec)):
 				r.counts.Superseded++
-			} else if passes {
+			case isTruncated:
+			case !passes && r.codec.Relation.Kind != catalog.Table:
+				r.counts.Open++
+			default:
 				c := r.newCandidate(o, rec, key)
+				c.fails = !passes
 				size += c.size + candidateBytes
 				r.candidates = append(r.candidates, c)
 			}
@@ -252,7 +289,7 @@ func (r *retry) newCandidate(o recordOrder, rec record.Record, key []byte) candi
 	c := candidate{recordOrder: o, rowKey: string(key), size: len(rec.Key) + len(rec.Value) + overhead,
 		record: record.Record{Timestamp: rec.Timestamp, Key: slices.Clone(rec.Key), Value: slices.Clone(rec.Value)}}
 	for _, h := range rec.Headers {
-		if string(h.Key) != retriedHeader {
+		if string(h.Key) != retriedHeader && string(h.Key) != replicatedHeader {
 			c.record.Headers = append(c.record.Headers, record.Header{Key: slices.Clone(h.Key), Value: slices.Clone(h.Value)})
 			c.size += len(h.Key) + len(h.Value)
 		}
@@ -272,7 +309,7 @@ func (r *retry) newCandidate(o recordOrder, rec record.Record, key []byte) candi
 func (r *retry) search(ctx context.Context) (err error) {
 	for i := int32(0); int(i) < len(r.searchedTo) && err == nil; i++ {
 		r.searchedTo[i], err = r.each(ctx, i, r.searchedTo[i], r.oldest, func(o recordOrder, rec record.Record) (bool, error) {
-			if _, isCopy := r.codec.retriedFrom(rec); isCopy || r.isRejected(o) {
+			if _, isCopy := r.codec.retriedFrom(rec); isCopy || !r.isApplied(o) {
 				return true, nil
 			}
 			key, passes, err := r.codec.findRowKey(rec, o.partition)
@@ -311,9 +348,11 @@ func (r *retry) copy(ctx context.Context, list []candidate) error {
 		current := slices.DeleteFunc(slices.Clone(list), func(c candidate) bool {
 			return c.before(r.lastTruncate) || c.rowKey != "" && c.before(r.newest[c.rowKey])
 		})
-		err := r.produce(ctx, a, current)
+		copies := passing(current)
+		err := r.produce(ctx, a, copies)
 		if err == nil {
-			r.counts.Superseded += int64(len(list) - len(current))
+			r.counts.Superseded += int64(len(passing(list)) - len(copies))
+			r.counts.Open += int64(len(current) - len(copies))
 		}
 		if !errors.Is(err, log.ErrExpectation) {
 			return err
@@ -324,6 +363,10 @@ func (r *retry) copy(ctx context.Context, list []candidate) error {
 	}
 	return errs.SQL(codes.SerializationFailure, "other writers keep appending to topic %q", r.codec.Relation.TopicName).
 		WithHint("Pause the producers, or wait for their transactions, and call it again.")
+}
+
+func passing(list []candidate) []candidate {
+	return slices.DeleteFunc(slices.Clone(list), func(c candidate) bool { return c.fails })
 }
 
 func (r *retry) produce(ctx context.Context, a log.Append, list []candidate) error {

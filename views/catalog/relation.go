@@ -335,7 +335,7 @@ type Relation struct {
 	// Repaired are the records of a Rejected relation whose rows SQL has committed again.
 	Repaired OffsetRanges `json:"repaired,omitempty"`
 	// Truncated is, for a Rejected relation, the sequence of the log's last append before its table was truncated. The truncation
-	// supersedes the rejected records up to that append.
+	// supersedes the rejected records up to that append. A retry advances it when later records have superseded them all.
 	Truncated uint64 `json:"truncated,omitempty"`
 	// Events is set for a keyed stream. Stream is set in the result of AsTable, and points back to the keyed stream.
 	Events *Events   `json:"events,omitempty"`

@@ -34,9 +34,14 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 	if op := operation(s); op != "" && (forced || !m.storesEnvelope(s)) {
 		return m.change(op, s)
 	}
+	if m.isBareTruncate(s) {
+		return m.change("t", s)
+	}
 	deleted := s.get(markDeleted)
 	mayDelete := deleted.kind != kindAbsent && len(m.schema.Key) > 0
-	if mayDelete && (forced || !m.hasColumn("__deleted")) {
+	isFlattened := mayDelete && (forced || !m.hasColumn("__deleted"))
+	if isFlattened {
+		m.isChange = true
 		if deleted.oid == row.Bool && deleted.value.Bool() || text(deleted) == "true" {
 			return m.deletion(s)
 		}
@@ -47,7 +52,39 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 	if err := m.refuseUnknownEnvelope(s); err != nil {
 		return Record{}, err
 	}
-	return m.plain(s)
+	return m.flattened(s, forced || isFlattened)
+}
+
+// flattened maps a record that is its own row. isChange says that Debezium has sent it.
+func (m *Mapper) flattened(s *matched, isChange bool) (Record, error) {
+	r, err := m.plain(s)
+	if isChange {
+		m.isChange, r.Omitted = true, s.omitted
+	}
+	return r, err
+}
+
+// TakeIsChange reports whether a record since its last call was Debezium's change of rows, whether or not it fitted.
+func (m *Mapper) TakeIsChange() bool {
+	isChange := m.isChange
+	m.isChange = false
+	return isChange
+}
+
+// isBareTruncate reports whether a record is a truncate event without its null row images, which Protobuf and some converters leave out.
+func (m *Mapper) isBareTruncate(s *matched) bool {
+	isStored := m.envelope != "debezium" && (m.storesEnvelope(s) || m.hasColumn("op"))
+	return m.replica && text(s.get(markOp)) == "t" && !isStored && m.connector(s) != ""
+}
+
+// connector returns the name of the connector that has written an envelope, or "".
+func (m *Mapper) connector(envelope *matched) string {
+	if source := envelope.get(markSource); source.kind == kindRecord {
+		if f, err := m.pick(source, "connector"); err == nil {
+			return text(&f[0])
+		}
+	}
+	return ""
 }
 
 // storesEnvelope reports whether the relation's columns describe a change event itself, and not the row inside it.
@@ -90,6 +127,7 @@ func isDocument(image *datum) bool { return strings.HasPrefix(text(image), "{") 
 // change maps Debezium's envelope.
 func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	stream := len(m.schema.Key) == 0
+	m.isChange = op != "m"
 	switch {
 	case op == "t":
 		return Record{}, invalid("%s is not applied: run TRUNCATE here", TruncateEvent)
@@ -98,13 +136,8 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	case m.rowID && (op == "u" || op == "d"):
 		return Record{}, errNoKey
 	}
-	m.conventions = true
-	if source := envelope.get(markSource); source.kind == kindRecord && source.shape == nil {
-		// A publication writes values as a table's own topic has them.
-		if f, err := m.pick(source, "connector"); err == nil && text(&f[0]) == "miracledb" {
-			m.conventions = false
-		}
-	}
+	// A publication writes values as a table's own topic has them.
+	m.conventions = envelope.get(markSource).shape != nil || m.connector(envelope) != "miracledb"
 	before, after, s := envelope.get(markBefore), envelope.get(markAfter), &m.inner
 	if op == "d" {
 		if before.isNull() {
@@ -136,6 +169,9 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 		}
 	}
 	r, err := m.plain(s)
+	if after.hasFields() { // MongoDB's documents have any fields.
+		r.Omitted = s.omitted
+	}
 	if err == nil && op == "u" && !stream && !before.isNull() {
 		err = m.sameKey(before)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -21,6 +22,8 @@ type Record struct {
 	Delete bool
 	// Unmatched is set when a schema's field found no column while a column found no field: another version of the schema could pair them.
 	Unmatched bool
+	// Omitted names a field of Debezium's row that has no column, and that IgnoredFields does not list. It needs Options.Replica.
+	Omitted string
 }
 
 // Mapper reads the records of one version of one relation. It is not for concurrent use.
@@ -46,6 +49,8 @@ type Mapper struct {
 	released bool
 	session  row.Format
 	envelope string
+	replica  bool
+	ignored  []string // the option IgnoredFields
 	defaults row.Row
 	names    map[string]binding
 	flat     *jsonrow.Decoder  // the shortcut for flat JSON; nil if an option rules it out
@@ -57,6 +62,7 @@ type Mapper struct {
 	conventions  bool // values without a schema are written as Debezium writes them
 	wrapper      bool // the shortcut has seen a field that may hold the row
 	unmatched    bool
+	isChange     bool // see TakeIsChange
 	depth        int
 	budget       int // of Avro values
 	growth       row.Growth
@@ -73,6 +79,10 @@ func New(s *row.Schema, o Options) *Mapper {
 	m := &Mapper{schema: s, rowID: o.RowID, released: o.Released, session: o.Session, envelope: o.Relation[Envelope],
 		metadata: make([]bool, n), columns: make([]column, n), defaults: make(row.Row, n), values: make(row.Row, n)}
 	copy(m.defaults, o.Defaults)
+	m.replica = o.Replica
+	for name := range strings.SplitSeq(o.Relation[IgnoredFields], ",") {
+		m.ignored = append(m.ignored, strings.TrimSpace(name))
+	}
 	if m.envelope == "" {
 		m.envelope = "auto"
 	}
@@ -228,7 +238,7 @@ func (m *Mapper) record(d datum) (Record, error) {
 	if s.has != 0 && m.envelope != "none" {
 		return m.enveloped(&d, s)
 	}
-	return m.plain(s)
+	return m.flattened(s, m.envelope == "debezium")
 }
 
 // plain makes a row of a record's own fields.

@@ -3,6 +3,7 @@ package mapping
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/unicode15"
 )
@@ -115,6 +116,8 @@ type matched struct {
 	fields, filled, own int
 	// hasUnknown is set if a field that is not null has no column.
 	hasUnknown bool
+	// omitted is the first field that needs a column and has none: see Record.Omitted.
+	omitted string
 }
 
 // get returns the field with a mark; kindAbsent when there is none.
@@ -132,7 +135,7 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		s.columns, s.ranks = make([]datum, len(m.columns)), make([]rank, len(m.columns))
 	}
 	clear(s.ranks)
-	s.has, s.fields, s.filled, s.own, s.hasUnknown = 0, 0, 0, 0, false
+	s.has, s.fields, s.filled, s.own, s.hasUnknown, s.omitted = 0, 0, 0, 0, false, ""
 	return m.members(d, func(f *field, name string, v datum) error {
 		b := m.bind(f, name)
 		s.fields++
@@ -143,6 +146,10 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		if b.rank == rankNone {
 			m.unmatched = m.unmatched || f != nil
 			s.hasUnknown = s.hasUnknown || !v.isNull() && b.mark != markDeleted
+			// Outside a row image, a field with a mark belongs to an envelope.
+			if s.omitted == "" && (s == &m.inner || b.mark == markNone) && m.needsColumn(name) {
+				s.omitted = strings.Clone(name)
+			}
 			return nil
 		}
 		if !b.mark.isOfChangeEvent() {
@@ -157,6 +164,11 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		}
 		return nil
 	})
+}
+
+// needsColumn reports whether a field of Debezium's row is a column of its source. The fields that it adds itself begin with "__".
+func (m *Mapper) needsColumn(field string) bool {
+	return m.replica && !strings.HasPrefix(field, "__") && !slices.Contains(m.ignored, field) && !slices.Contains(m.ignored, "*")
 }
 
 // hasColumn reports whether a field of this name fills a column.

@@ -25,6 +25,9 @@ const (
 	// Delimiter separates the fields of the format csv.
 	Delimiter = "delimiter"
 
+	// IgnoredFields lists, with commas, the fields of Debezium's rows that need no column, or is "*" for all.
+	IgnoredFields = "ignored_fields"
+
 	Envelope  = "envelope"
 	KeyFormat = "key_format"
 	// Partitioner says how SQL spreads keys over partitions. It changes nothing in how records are read.
@@ -69,6 +72,8 @@ type Options struct {
 	RowID bool
 	// Released selects version 1 of the rules, which reads texts with row.Format.Released.
 	Released bool
+	// Replica selects the rules for a table that must equal Debezium's source: it sets Record.Omitted, and takes a truncate event without row images.
+	Replica bool
 	// Session has the time zone, the order of dates and the style by which texts are read. The records of the log are read without one.
 	Session row.Format
 }

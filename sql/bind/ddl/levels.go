@@ -15,6 +15,7 @@ import (
 var relationLevels = map[string]int{
 	mapping.KeyFormat + "=" + mapping.ParsedKeys:    log.LevelExact,
 	mapping.KeyFormat + "=" + mapping.UndecidedKeys: log.LevelExact,
+	mapping.IgnoredFields:                           log.LevelExact,
 }
 
 // publicationLevels is the same for publications.

@@ -54,6 +54,7 @@ var relationOptions = withMapping(map[string]option{
 	"topic":                 {kind: optionText, kinds: tables},
 	"format":                {kind: optionText, values: []string{"json", "avro", "protobuf", "text", "csv"}, kinds: tables},
 	mapping.Delimiter:       {kind: optionText, kinds: streamOnly},
+	mapping.IgnoredFields:   {kind: optionText, kinds: []catalog.Kind{catalog.Table}},
 	"partitions":            {kind: optionCount, max: maxPartitions, kinds: tables},
 	catalog.ShardKeyOption:  {kind: optionColumn, kinds: []catalog.Kind{catalog.Stream, catalog.MaterializedView}},
 	catalog.KeyOption:       {kind: optionColumn, kinds: streamOnly},
