@@ -41,18 +41,21 @@ func (d *Directory) Put(ctx context.Context, name string, data []byte) error {
 	return d.place(ctx, name, data, d.fs.Rename)
 }
 
-// Create: see Store. A hard link, unlike a rename, does not replace a file.
+// Create: see Store.
 func (d *Directory) Create(ctx context.Context, name string, data []byte) error {
 	if d.fs == vfs.Default {
 		vfs.CreatePrivately()
 	}
 	return d.place(ctx, name, data, func(temp, final string) error {
-		if err := d.fs.Link(temp, final); errors.Is(err, os.ErrExist) {
+		err := vfs.RenameNew(d.fs, temp, final)
+		switch {
+		case errors.Is(err, os.ErrExist):
 			return errs.New(errs.Exists, "%s already has the object %s", d.URL(), name)
-		} else if err != nil {
-			return err
+		case errors.Is(err, errors.ErrUnsupported):
+			return errs.New(errs.Invalid, "the file system of %s has neither hard links nor a rename that replaces no file", d.URL()).
+				WithHint("Use another file system, or the bucket itself if it is a mounted one.")
 		}
-		return d.remove(temp)
+		return err
 	})
 }
 

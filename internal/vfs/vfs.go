@@ -42,7 +42,7 @@ var SequentialReads = vfs.SequentialReadsOption
 const InvalidFd = vfs.InvalidFd
 
 // Default is the operating system's file system.
-var Default = vfs.Default
+var Default FS = osFS{vfs.Default}
 
 // OrDefault returns Default for a nil FS.
 func OrDefault(fs FS) FS {
@@ -148,15 +148,4 @@ func SyncDir(fs FS, dir string) error {
 		return errs.New(errs.Unavailable, "%s: sync failed: %w", dir, err)
 	}
 	return nil
-}
-
-// LinkInto creates a directory, and hard links to some files in it. It copies the files if the file system has no links.
-func LinkInto(fs FS, dir string, paths ...string) error {
-	err := fs.MkdirAll(dir, 0o700)
-	for _, path := range paths {
-		if err == nil {
-			err = vfs.LinkOrCopy(fs, path, fs.PathJoin(dir, fs.PathBase(path)))
-		}
-	}
-	return err
 }
