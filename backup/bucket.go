@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -68,9 +67,6 @@ func openBucket(u *url.URL) (*Bucket, error) {
 	defaults := map[string]string{"response_checksum_validation": "when_required"} // every object has a checksum of its own
 	if q.Has("endpoint") {
 		defaults["use_path_style"], defaults["request_checksum_calculation"] = "true", "when_required"
-		if os.Getenv("AWS_REGION")+os.Getenv("AWS_DEFAULT_REGION") == "" {
-			defaults["region"] = "us-east-1"
-		}
 	}
 	for key, value := range defaults {
 		if !q.Has(key) {
@@ -102,6 +98,9 @@ func connectS3(u *url.URL) (*blob.Bucket, *s3.Client, error) {
 	configured.As(&client)
 	client = s3.New(client.Options(), func(o *s3.Options) {
 		o.Retryer, o.RetryMaxAttempts = aws.NopRetryer{}, 0
+		if o.Region == "" && u.Query().Has("endpoint") { // A signature needs a region, also for a server that has none.
+			o.Region = "us-east-1"
+		}
 		o.APIOptions = append(o.APIOptions, func(stack *middleware.Stack) error {
 			if stack.ID() != "PutObject" && stack.ID() != "UploadPart" {
 				return nil

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -79,6 +80,22 @@ func TestBucket(t *testing.T) {
 		"leases":   leases, "lostLease": lostLease, "twoPhases": twoPhases, "faults": bucketFaults, "outage": outage,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, startProxy(t, server.S3)) })
+	}
+}
+
+func TestAnEndpointKeepsTheRegionOfAProfile(t *testing.T) {
+	config := filepath.Join(t.TempDir(), "config")
+	must(t, os.WriteFile(config, []byte("[profile near]\nregion = eu-north-1\n[profile bare]\noutput = json\n"), 0o600))
+	for name, value := range map[string]string{"AWS_CONFIG_FILE": config, "AWS_REGION": "", "AWS_DEFAULT_REGION": "", "AWS_EC2_METADATA_DISABLED": "true"} {
+		t.Setenv(name, value)
+	}
+	for profile, want := range map[string]string{"near": "eu-north-1", "bare": "us-east-1"} {
+		t.Setenv("AWS_PROFILE", profile)
+		s, err := Open("s3://bucket?endpoint=http://127.0.0.1:1") // Opening sends no request.
+		must(t, err)
+		if got := s.(*Bucket).client.Options().Region; got != want {
+			t.Errorf("profile %s has the region %q, want %q", profile, got, want)
+		}
 	}
 }
 
