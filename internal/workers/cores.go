@@ -39,7 +39,7 @@ var (
 // Cores returns how many goroutines should compute side by side. Use it instead of GOMAXPROCS, which may include spare threads.
 func Cores() int {
 	if n := cores.Load(); n > 0 {
-		return int(n)
+		return min(int(n), runtime.GOMAXPROCS(0))
 	}
 	return runtime.GOMAXPROCS(0)
 }
@@ -88,7 +88,7 @@ func NoteRequest() {
 func addSpareThreads() {
 	longWork.Lock()
 	defer longWork.Unlock()
-	if longWork.count > 0 {
+	if longWork.count > 0 && runtime.GOMAXPROCS(0) >= int(cores.Load()) { // With fewer threads, a quota has been set since the start.
 		runtime.GOMAXPROCS(Cores() + min(2*Cores(), mostSpare))
 	}
 }
@@ -100,7 +100,7 @@ func countLong(change int) {
 	longWork.count += change
 	if longWork.count <= 0 {
 		awaitsRequest.Store(false)
-		runtime.GOMAXPROCS(Cores())
+		runtime.SetDefaultGOMAXPROCS() // Go follows a changing CPU quota again, which any set value prevents.
 	} else if !hadLongWork {
 		awaitsRequest.Store(true)
 	}
