@@ -9,6 +9,13 @@ groups:
         annotations:
           summary: "The server does not answer scrapes."
           runbook: docs/operate/monitoring.md#miracledbdown
+      - alert: MiracleDBMissing
+        expr: absent(up{job="miracledb"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no server to scrape."
+          runbook: docs/operate/monitoring.md#miracledbmissing
       - alert: MiracleDBViewStopped
         expr: miracledb_view_stopped == 1
         for: 1m
@@ -149,3 +156,17 @@ groups:
         annotations:
           summary: "Subscription {{ $labels.subscription }} has an error."
           runbook: docs/operate/monitoring.md#miracledbsubscriptionfailing
+      - alert: MiracleDBTablesDiffer
+        expr: miracledb_subscription_differing_tables > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tables of subscription {{ $labels.subscription }} may differ from their source."
+          runbook: docs/operate/monitoring.md#miracledbtablesdiffer
+      - alert: MiracleDBSourceRetainsWAL
+        expr: miracledb_subscription_retained_bytes > 2^30
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Subscription {{ $labels.subscription }} keeps more than 1 GiB of WAL on its source."
+          runbook: docs/operate/monitoring.md#miracledbsourceretainswal

@@ -244,3 +244,36 @@ tests:
           - exp_labels: {severity: "critical", subscription: "p", state: "error"}
             exp_annotations: {summary: "Subscription p has an error.", runbook: "docs/operate/monitoring.md#miracledbsubscriptionfailing"}
       - {eval_time: 115m, alertname: MiracleDBSubscriptionFailing}
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="miracledb",instance="db"}', values: '1x5 stale _x53 1x59'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: MiracleDBMissing}
+      - eval_time: 55m
+        alertname: MiracleDBMissing
+        exp_alerts:
+          - exp_labels: {severity: "critical", job: "miracledb"}
+            exp_annotations: {summary: "Prometheus has no server to scrape.", runbook: "docs/operate/monitoring.md#miracledbmissing"}
+      - {eval_time: 115m, alertname: MiracleDBMissing}
+  - interval: 1m
+    input_series:
+      - {series: 'miracledb_subscription_differing_tables{subscription="p"}', values: '1x59 0x59'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: MiracleDBTablesDiffer}
+      - eval_time: 55m
+        alertname: MiracleDBTablesDiffer
+        exp_alerts:
+          - exp_labels: {severity: "critical", subscription: "p"}
+            exp_annotations: {summary: "Tables of subscription p may differ from their source.", runbook: "docs/operate/monitoring.md#miracledbtablesdiffer"}
+      - {eval_time: 115m, alertname: MiracleDBTablesDiffer}
+  - interval: 1m
+    input_series:
+      - {series: 'miracledb_subscription_retained_bytes{subscription="p"}', values: '2000000000x59 1000000x59'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: MiracleDBSourceRetainsWAL}
+      - eval_time: 55m
+        alertname: MiracleDBSourceRetainsWAL
+        exp_alerts:
+          - exp_labels: {severity: "warning", subscription: "p"}
+            exp_annotations: {summary: "Subscription p keeps more than 1 GiB of WAL on its source.", runbook: "docs/operate/monitoring.md#miracledbsourceretainswal"}
+      - {eval_time: 115m, alertname: MiracleDBSourceRetainsWAL}
