@@ -47,12 +47,8 @@ func TestDebezium(t *testing.T) {
 	defer func() { _ = source.Close(t.Context()) }()
 	nodetest.Exec(t, source, "CREATE TABLE orders ("+orderColumns+")", "CREATE PUBLICATION dbz_publication FOR ALL TABLES", fmt.Sprintf(someOrders, 1, 100))
 
-	s, dir, rest := newServer(t), t.TempDir(), testenv.FreeAddress(t)
-	properties := filepath.Join(dir, "worker.properties")
-	if err := os.WriteFile(properties, fmt.Appendf(nil, debeziumProperties, s.Kafka, rest, filepath.Join(dir, "offsets")), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	start(t, jars, "org.apache.kafka.connect.cli.ConnectStandalone", properties)
+	s := newServer(t)
+	rest := startStandalone(t, jars, s)
 	variants := map[string]struct {
 		options string
 		config  map[string]string
@@ -100,6 +96,18 @@ func TestDebezium(t *testing.T) {
 	c = s.Connect(t)
 	nodetest.Exec(t, source, "ALTER TABLE orders REPLICA IDENTITY FULL", "UPDATE orders SET paid = NOT paid WHERE id > 50", "DELETE FROM orders WHERE id BETWEEN 1 AND 20")
 	equal("after a kill")
+}
+
+// startStandalone starts a Kafka Connect worker, and returns the address of its REST interface.
+func startStandalone(t *testing.T, jars string, s *server) string {
+	t.Helper()
+	dir, rest := t.TempDir(), testenv.FreeAddress(t)
+	properties := filepath.Join(dir, "worker.properties")
+	if err := os.WriteFile(properties, fmt.Appendf(nil, debeziumProperties, s.Kafka, rest, filepath.Join(dir, "offsets")), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	start(t, jars, "org.apache.kafka.connect.cli.ConnectStandalone", properties)
+	return rest
 }
 
 // without returns the lines of a that b lacks.
