@@ -160,7 +160,7 @@ func (r *reconciliation) readTopic(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		end, err := readPartition(ctx, r.o.Log, p, bounds.Start, func(one record.Record) error { return r.addRecord(i, one) })
+		end, err := record.EachCommitted(ctx, r.o.Log, p, bounds.Start, func(one record.Record) error { return r.addRecord(i, one) })
 		if err != nil {
 			return err
 		}

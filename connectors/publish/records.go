@@ -70,29 +70,5 @@ func findTopic(l log.Log, name string) (log.Topic, error) {
 
 // readRecords calls fn for the committed records of a topic's first partition from an offset on, and returns the offset after them.
 func readRecords(ctx context.Context, l log.Log, topic log.TopicID, from int64, fn func(record.Record) error) (int64, error) {
-	return readPartition(ctx, l, log.Partition{Topic: topic}, from, fn)
-}
-
-func readPartition(ctx context.Context, l log.Log, p log.Partition, from int64, fn func(record.Record) error) (int64, error) {
-	reader, err := record.ReadCommittedFrom(l, p, from)
-	if err != nil {
-		return 0, err
-	}
-	var it record.Iterator
-	for reader.Next(ctx) {
-		if err := it.Reset(reader.Batch()); err != nil {
-			return 0, err
-		}
-		for it.Next() {
-			if r := it.Record(); reader.Within(r.Offset) {
-				if err := fn(r); err != nil {
-					return 0, err
-				}
-			}
-		}
-		if err := it.Err(); err != nil {
-			return 0, err
-		}
-	}
-	return reader.Offset(), reader.Err()
+	return record.EachCommitted(ctx, l, log.Partition{Topic: topic}, from, fn)
 }

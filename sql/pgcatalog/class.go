@@ -59,6 +59,9 @@ func (c *scan) addClass(r *catalog.Relation) {
 		}
 		f["relhasrules"] = boolean(r.Kind == catalog.MaterializedView)
 	}
+	if c.showsAsTable(r) {
+		f["relkind"] = char('r')
+	}
 	if r.Kind != catalog.System {
 		if r.HasRowType() {
 			f["reltype"] = num(row.CompositeOID(uint32(r.OID())))

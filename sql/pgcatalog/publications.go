@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -77,6 +78,15 @@ func pgPublicationRel(c *scan) {
 			c.add(f)
 		}
 	}
+}
+
+// showsAsTable reports whether pg_class shows a published view as a table. It does to Debezium, whose snapshot reads nothing else, so that
+// its consumers would lack the view's rows until they change.
+func (c *scan) showsAsTable(r *catalog.Relation) bool {
+	if r.Kind != catalog.View && r.Kind != catalog.MaterializedView || !strings.HasPrefix(c.session.Settings().Value("application_name"), "Debezium") {
+		return false
+	}
+	return len(c.snapshot.Members(func(m *catalog.Member) bool { return m.Published() == r.ID })) > 0
 }
 
 // selection returns the column list and the row filter of a published relation. Each may be NULL.
