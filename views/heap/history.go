@@ -32,16 +32,25 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 	if err != nil {
 		return wrap("read undo", err)
 	}
-	next := &successors{spillingMap{store: s, memory: map[string][]byte{}}}
+	next := &successors{spillingMap: spillingMap{store: s, memory: map[string][]byte{}}}
 	defer func() { err = errors.Join(err, wrap("read undo", it.Close()), next.close()) }()
-	if err := next.link(it); err != nil {
+	if err = next.link(it); errors.Is(err, errManyRows) { // Most rows of a long history change once, and need no entry.
+		if err := next.close(); err != nil {
+			return err
+		}
+		next.spillingMap = spillingMap{store: s, memory: map[string][]byte{}}
+		if next.repeated, err = s.findRepeated(it); err == nil {
+			err = next.link(it)
+		}
+	}
+	if err != nil {
 		return err
 	}
 	var undoKey []byte
 	return s.scanUndo(it, func(pos delta.Position, key, old []byte) error {
 		undoKey = appendUndoKey(undoKey[:0], rel, pos, key)
 		d := Difference{Key: bytes.Clone(key), Old: bytes.Clone(old)}
-		record, changedAgain, err := next.get(undoKey)
+		record, changedAgain, err := next.after(undoKey, key)
 		if changedAgain {
 			// The next undo record of the key has the row that this change left.
 			_, _, d.New, err = splitUndo(undoKey, record)
@@ -57,7 +66,23 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 
 // successors maps the key of an undo record to the value of the next undo record of the same row. An undo record holds only the row before a
 // change, so the next record is needed for the row after that change.
-type successors struct{ spillingMap }
+type successors struct {
+	spillingMap
+	repeated *repeatedKeys
+}
+
+// errManyRows ends a link without a filter once its map takes 1/unfilteredShare of Options.Batch.
+var errManyRows = errors.New("the history has many rows")
+
+const unfilteredShare = 8
+
+// after returns the successor of the undo record of a row's key.
+func (n *successors) after(undoKey, key []byte) (record []byte, found bool, err error) {
+	if !n.repeated.mayHave(key) {
+		return nil, false, nil
+	}
+	return n.get(undoKey)
+}
 
 // mapEntryBytes is the approximate memory that an entry of a Go map takes, apart from the bytes of its key and value.
 const mapEntryBytes = 64
@@ -82,6 +107,12 @@ func (n *successors) link(it *pebble.Iterator) error {
 	}
 	var rowKey, undoKey []byte
 	visit := func(_ delta.Position, key, old []byte) error {
+		if n.repeated == nil && (n.disk != nil || n.size > int(n.store.opts.Batch)/unfilteredShare) {
+			return errManyRows
+		}
+		if !n.repeated.mayHave(key) {
+			return nil
+		}
 		// The prefix spaceRow keeps the rows' keys apart from the undo keys in the same map.
 		rowKey = append(append(rowKey[:0], spaceRow), key...)
 		later, found, err := n.get(rowKey)
