@@ -227,10 +227,9 @@ func appendFraction(dst []byte, frac int64) []byte {
 	if frac == 0 {
 		return dst
 	}
-	dst = append(dst, '.')
-	for w := int64(100000); frac != 0; w /= 10 {
-		dst = append(dst, byte('0'+frac/w))
-		frac %= w
+	dst = append2(append2(append2(append(dst, '.'), frac/10000), frac/100), frac)
+	for dst[len(dst)-1] == '0' {
+		dst = dst[:len(dst)-1]
 	}
 	return dst
 }

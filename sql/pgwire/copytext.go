@@ -319,7 +319,12 @@ func parseDigits(b []byte, base, n int) (v byte, used int) {
 
 // appendCopyText writes a value with the text format's escapes.
 func appendCopyText(dst, b []byte, delim byte) []byte {
-	for _, c := range b {
+	plain := 0
+	for plain < len(b) && b[plain] >= ' ' && b[plain] != '\\' && b[plain] != delim {
+		plain++
+	}
+	dst = append(dst, b[:plain]...)
+	for _, c := range b[plain:] {
 		switch c {
 		case '\\':
 			dst = append(dst, '\\', '\\')
