@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
@@ -32,6 +33,8 @@ type copies struct {
 	pass *pass
 	// reader is the connection of passes; nil while there is nothing to copy.
 	reader *source
+	// copySlot is the connection that has exported the reader's snapshot, if the source is a MiracleDB.
+	copySlot *pgconn.PgConn
 	// resting says that no pass can begin before the next tick.
 	resting bool
 	// horizon is a transaction id from after the worker's start. A snapshot must see all before it: those may have been applied by an earlier
@@ -220,10 +223,13 @@ func (w *worker) takeSnapshot(ctx context.Context, p *pass) (ok bool, err error)
 	if err := w.awaitUnseen(ctx); err != nil {
 		return false, err
 	}
-	if err := w.beginReading(ctx, from, !p.t.Ready || p.t.check != nil); err != nil {
-		return false, err
+	if w.src.isMiracleDB() {
+		p.watermark, err = w.beginReadingAtSlot(ctx)
+		p.snapshot = snapshotAt(p.watermark)
+	} else if err = w.beginReading(ctx, from, !p.t.Ready || p.t.check != nil); err == nil {
+		p.snapshot, err = w.reader.snapshot(ctx)
 	}
-	if p.snapshot, err = w.reader.snapshot(ctx); err != nil {
+	if err != nil {
 		return false, err
 	}
 	if w.unseen = slices.DeleteFunc(w.unseen, p.snapshot.sees); len(w.unseen) > 0 || p.t.check != nil && w.tx.xid != 0 && !p.snapshot.sees(w.tx.xid) {
@@ -234,7 +240,9 @@ func (w *worker) takeSnapshot(ctx context.Context, p *pass) (ok bool, err error)
 		return false, cmp.Or(err, error(errUnpublished))
 	}
 	p.def = defs[0]
-	p.watermark, err = w.src.queryLSN(ctx, "pg_logical_emit_message(true, 'miracledb', 'heartbeat')")
+	if p.watermark == 0 {
+		p.watermark, err = w.src.queryLSN(ctx, "pg_logical_emit_message(true, 'miracledb', 'heartbeat')")
+	}
 	return err == nil, err
 }
 
@@ -260,7 +268,7 @@ func (w *worker) beginReading(ctx context.Context, from string, withRows bool) (
 
 // pastHorizon reports whether all transactions before the horizon have ended.
 func (w *worker) pastHorizon(ctx context.Context, p *pass) (bool, error) {
-	if p.t.Ready || w.horizonPassed {
+	if p.t.Ready || w.horizonPassed || w.src.isMiracleDB() {
 		return true, nil
 	}
 	first := w.horizon == 0
@@ -384,6 +392,10 @@ func (w *worker) stopCopying() {
 	if w.reader != nil {
 		hangUp(w.reader)
 		w.reader = nil
+	}
+	if w.copySlot != nil {
+		hangUp(w.copySlot)
+		w.copySlot = nil
 	}
 }
 

@@ -134,7 +134,7 @@ SELECT json_build_object('oid', c.oid::int8, 'schema', n.nspname, 'name', c.reln
 	'readable', has_schema_privilege(n.oid, 'USAGE') AND NOT row_security_active(c.oid) AND NOT EXISTS (SELECT FROM pg_attribute
 		WHERE attrelid = c.oid AND attnum > 0 AND attname = ANY(p.names) AND NOT has_column_privilege(c.oid, attnum, 'SELECT')),
 	'estimate', greatest(c.reltuples::int8, pg_stat_get_live_tuples(c.oid)),
-	'key', (SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index
+	'key', (SELECT array(SELECT k FROM unnest(indkey::int2[]) WITH ORDINALITY u (k, n) WHERE n <= indnkeyatts ORDER BY n) FROM pg_index
 		WHERE indrelid = c.oid AND indimmediate AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1),
 	'attributes', (SELECT json_agg(json_build_object('number', attnum, 'name', attname, 'type', atttypid::int8, 'mod', atttypmod,
 			'collation', attcollation::int8, 'not_null', attnotnull, 'dropped', attisdropped, 'generated', attgenerated <> '', 'expression', pg_get_expr(adbin, adrelid), 'formula', pg_attrdef.oid::int8,
@@ -157,6 +157,9 @@ func (s *source) describe(ctx context.Context, oid uint32) ([]*definition, error
 	rows, _ := s.Query(ctx, describeSQL, s.sub.Publications, oid) // CollectRows has the error
 	defs, err := pgx.CollectRows(rows, pgx.RowToAddrOf[definition])
 	for _, d := range defs {
+		if s.isMiracleDB() {
+			d.trustStream()
+		}
 		if d.Published && slices.ContainsFunc(d.Key, func(n int16) bool { return !d.Attributes[n-1].Published }) {
 			d.Key = nil
 		}

@@ -215,6 +215,10 @@ type snapshot struct {
 }
 
 func (s *source) snapshot(ctx context.Context) (n snapshot, err error) {
+	if s.isMiracleDB() {
+		end, err := s.queryLSN(ctx, "pg_current_wal_lsn()")
+		return snapshotAt(end), err
+	}
 	err = s.QueryRow(ctx, `SELECT pg_snapshot_xmin(s)::xid, pg_snapshot_xmax(s)::xid, array(SELECT pg_snapshot_xip(s)::xid) FROM pg_current_snapshot() s`).
 		Scan(&n.xmin, &n.xmax, &n.running)
 	return n, err

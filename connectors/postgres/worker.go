@@ -86,8 +86,9 @@ func (w *worker) run(ctx context.Context) error {
 	}
 	w.retryBlocked()
 	// A source that was restored from a copy of its files has the slot too, and may have written other WAL past our position since.
+	// A restored MiracleDB refuses the slot by itself.
 	from := w.position.end
-	if w.verifying = w.position.last >= confirmed; w.verifying {
+	if w.verifying = w.position.last >= confirmed && !w.src.isMiracleDB(); w.verifying {
 		from = w.position.last
 	}
 	if w.stream, err = startStream(ctx, repl, w.sub, from, w.status, w.confirmTerm); err != nil {
