@@ -130,12 +130,21 @@ func (s *Reader) acquirePast(ctx context.Context, r *Route) (_ Version, err erro
 	return views.Hold(v), nil
 }
 
-// checkMayReadAt fails with 42501 if v is an earlier state to which the statement's privileges do not reach back.
+// checkMayReadAt fails if v is an earlier state to which the statement's privileges do not reach back: with 42501 under miracledb.as_of, and
+// with 40001 if it is the snapshot of a transaction that began before they were granted.
 func (s *Frame) checkMayReadAt(v *version.Version) error {
-	if v.Of == nil {
+	if v.Of != nil {
+		return auth.CheckPast(s.session.ReadsSince(s.Reads...), v.At)
+	}
+	defined := s.o.Catalog.Current().Position()
+	if s.txVersion == nil || !v.At.Less(defined) {
 		return nil
 	}
-	return auth.CheckPast(s.session.ReadsSince(s.Reads...), v.At)
+	if since := s.session.ReadsSince(s.Reads...); v.At.Less(since) && !defined.Less(since) {
+		return errs.SQL(codes.SerializationFailure, "could not serialize access due to a concurrent change of privileges").
+			WithDetail("The transaction's snapshot is older than the role's privileges.")
+	}
+	return nil
 }
 
 // checkNotExpiredSince fails with 72000 if retention may have removed rows that a stream or an append-only view had at the Position at.
