@@ -3,8 +3,8 @@ package walsender
 import (
 	"context"
 	"slices"
-	"sync"
 
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/log"
 )
 
@@ -20,7 +20,7 @@ const (
 
 // cutRecorder knows which ends of ticks a replay would find.
 type cutRecorder struct {
-	sync.Mutex
+	iolock.Mutex
 	// All those up to listed are stored, and so are the Positions in implied.
 	listed  log.Position
 	implied []log.Position

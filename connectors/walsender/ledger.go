@@ -10,6 +10,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 )
@@ -44,7 +45,7 @@ type ledger struct {
 	}
 	// loading guards the offset up to which the topic has been read.
 	loading struct {
-		sync.Mutex
+		iolock.Mutex
 		next int64
 	}
 }

@@ -33,7 +33,7 @@ var never = [][2]string{{"processors", "views"}, {"views", "processors"}}
 
 // only lists modules that may be imported in few places (tests may import anything).
 var only = map[string][]string{
-	"github.com/jackc/pglogrepl":           {"connectors/postgres"},
+	"github.com/jackc/pglogrepl":           {"connectors/postgres", "server/simulation"},
 	"go.etcd.io/raft/v3":                   {"log/raft"},
 	"google.golang.org/grpc":               {"internal/peers"},
 	"github.com/duckdb/":                   {"sql/duck"},

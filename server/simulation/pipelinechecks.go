@@ -63,7 +63,10 @@ func (in *inspection) checkPipeline(worlds []*world) (_ []*world, err error) {
 			}
 		}
 	}
-	return worlds, p.checkFeeds()
+	if err := p.checkFeeds(); err != nil {
+		return nil, err
+	}
+	return worlds, p.checkSlots()
 }
 
 // read returns the rows of one query.

@@ -130,6 +130,7 @@ type run struct {
 	// background is the definition that is under way beside the operations, or nil.
 	background  *definition
 	subscribers []*subscriber
+	slotReaders map[string]*slotReader
 	// unconfirmed are the batches that the next check sends again.
 	unconfirmed []sentBatch
 	// published has the time at which each publication was requested.
@@ -182,7 +183,8 @@ func Run(h History, out io.Writer, committed map[string]int) error {
 
 func newRun(setup Operation, out io.Writer) *run {
 	r := &run{setup: setup, network: machine.NewNetwork(), trace: &trace{out: out, began: time.Now()}, model: newModel(),
-		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}, published: map[string]time.Time{}}
+		source: newSource(max(1, setup.number("partitions"))), exited: make(chan string, 64), finalRows: map[string]bag{}, published: map[string]time.Time{},
+		slotReaders: map[string]*slotReader{}}
 	r.erasures = erasures{events: map[string]bool{}, notes: map[string][]string{}, unreached: map[string]bool{}}
 	members := 1
 	if setup.has("cluster") {

@@ -29,10 +29,13 @@ type session struct {
 	notices []string
 }
 
-func (c client) connect(to *server) (*session, error) {
+func (c client) connect(to *server) (*session, error) { return c.connectWith(to, "") }
+
+// connectWith adds parameters to the URL.
+func (c client) connectWith(to *server, parameters string) (*session, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	config, err := pgconn.ParseConfig("postgres://miracledb:unused@" + to.Address + pgPort + "/miracledb?sslmode=disable&timezone=UTC")
+	config, err := pgconn.ParseConfig("postgres://miracledb:unused@" + to.Address + pgPort + "/miracledb?sslmode=disable&timezone=UTC" + parameters)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jeroenrinzema/psql-wire/codes"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/iolock"
 	"github.com/miracledb/miracledb/sql"
 )
 
@@ -40,7 +41,7 @@ type walStream struct {
 	reading  sync.WaitGroup
 	// mu guards conn.out too.
 	mu struct {
-		sync.Mutex
+		iolock.Mutex
 		// reached is the LSN up to which all transactions were sent, and sentAt the time that the buffered messages bear.
 		reached sql.LSN
 		sentAt  uint64
