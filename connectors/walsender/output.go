@@ -29,8 +29,8 @@ type output struct {
 	// since is when the relation joined the first of the publications, and copies says that its rows from before are sent too.
 	since  log.Position
 	copies bool
-	// reformed is when its row filter or column list last changed.
-	reformed log.Position
+	// reselected is when its row filter or column list last changed.
+	reselected log.Position
 	// isFull says that the whole old row identifies a row, and not the key.
 	isFull bool
 	// isAnnounced is set once the subscriber has this definition.
@@ -73,9 +73,7 @@ func (s *Slots) planOutputs(snap *catalog.Snapshot, publications []string) (outp
 			if err := out.add(plan); err != nil {
 				return nil, err
 			}
-			if out.selection != nil {
-				out.reformed = later(out.reformed, s.o.Catalog.Reformed(m))
-			}
+			out.reselected = later(out.reselected, s.o.Catalog.Reselected(m))
 		}
 	}
 	return outputs, nil

@@ -247,6 +247,32 @@ func TestSubscriberReadsOnlyWhatItWasGiven(t *testing.T) {
 	c.expect(t, "42501")
 }
 
+func TestSnapshotFromBeforeAGrantIsRefused(t *testing.T) {
+	t.Parallel()
+	server := nodetest.Start(t)
+	db, ann := server.Connect(t), server.Connect(t)
+	nodetest.Exec(t, db, "CREATE TABLE t (v text)", "INSERT INTO t VALUES ('deleted')", "CREATE ROLE ann")
+	nodetest.Exec(t, ann, "SET ROLE ann", "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT 1")
+	nodetest.Exec(t, db, "DELETE FROM t", "GRANT SELECT ON t TO ann")
+	nodetest.Refused(t, ann, "TABLE t", "40001")
+	nodetest.Exec(t, ann, "ROLLBACK", "BEGIN ISOLATION LEVEL REPEATABLE READ", "SELECT 1")
+	nodetest.Exec(t, db, "INSERT INTO t VALUES ('later')", "CREATE TABLE unrelated (n int)")
+	nodetest.Expect(t, ann, "SELECT count(*) FROM t", "0")
+}
+
+func TestColumnsThatAppearAreSent(t *testing.T) {
+	t.Parallel()
+	server := nodetest.Start(t)
+	db := server.Connect(t)
+	nodetest.Exec(t, db, "CREATE TABLE t (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED)", "CREATE TABLE events (a int, b int) WITH (append_only)",
+		"INSERT INTO t VALUES (1)", "INSERT INTO events VALUES (1, 2)", "CREATE PUBLICATION pub FOR TABLE t, events (a)", createSlot)
+	c := connect(t, server, "miracledb").start(t, 0)
+	nodetest.Exec(t, db, "ALTER TABLE t ALTER twice DROP EXPRESSION")
+	c.expect(t, "t>(1,2)")
+	nodetest.Exec(t, db, "ALTER PUBLICATION pub SET TABLE t, events")
+	c.expect(t, "truncate events +events(1,2)")
+}
+
 func TestDropWaitsForTheSubscriber(t *testing.T) {
 	t.Parallel()
 	server := nodetest.Start(t)

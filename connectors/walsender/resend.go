@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/connectors/feed"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/spill"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -129,7 +128,7 @@ func (r *round) tally(ctx context.Context, rows *spill.Tally, out *output, of *o
 		for i, source := range from {
 			start := len(tuple)
 			if source == nil {
-				tuple = r.encoder.appendValue(tuple, row.Type{}, row.Null)
+				tuple = append(tuple, 'u') // The value is not sent, and so differs from any that is.
 			} else {
 				tuple = r.encoder.appendValue(tuple, source.Type, c.After[source.place])
 			}

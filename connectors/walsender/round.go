@@ -88,7 +88,7 @@ func (r *round) isUnknown(out *output) bool {
 
 // isRevalued reports whether rows that the subscriber has have got other values without a change.
 func (r *round) isRevalued(out *output) bool {
-	at := later(out.reformed, r.o.Catalog.Revalued(out.rel))
+	at := later(out.reselected, r.o.Catalog.Revalued(out.rel))
 	for _, in := range out.inputs {
 		at = later(at, r.o.Catalog.Revalued(in.rel))
 	}

@@ -113,7 +113,8 @@ func (t *Term) Create(ctx context.Context, by session.SlotUser, o sql.SlotOption
 		}
 	}
 	// The slot keeps the history while it waits for its version.
-	e := entry{Database: by.Database, Confirmed: t.o.Log.End(), Time: t.o.Clock.Now(), Copies: o.Snapshot == sql.UseSnapshot}
+	e := entry{Database: by.Database, Confirmed: t.o.Log.End(), Time: t.o.Clock.Now()}
+	e.Copies = o.Snapshot == sql.UseSnapshot || o.Temporary && o.Snapshot == sql.ExportSnapshot
 	sl := &slot{name: o.Name, pid: by.PID, stored: e, isTemporary: o.Temporary}
 	if err := t.add(ctx, sl); err != nil {
 		return nil, err

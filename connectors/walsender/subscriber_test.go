@@ -265,6 +265,8 @@ var migrations = []struct{ subscriber, publisher, connected, away string }{
 	{"ALTER TABLE items ADD is_new bool", "ALTER TABLE items ADD is_new bool DEFAULT true", "", ""},
 	{"ALTER TABLE items RENAME stock TO amount", "ALTER TABLE items RENAME stock TO amount", "", ""},
 	{"ALTER TABLE items DROP amount", "ALTER TABLE items DROP amount", "", ""},
+	{"ALTER TABLE items ADD a int, ADD b int", "ALTER TABLE items ADD a int DEFAULT 7, ADD b int DEFAULT 8", "", ""},
+	{"", "ALTER TABLE items RENAME a TO c; ALTER TABLE items RENAME b TO a; ALTER TABLE items RENAME c TO b; ALTER TABLE items DROP b; ALTER TABLE items ADD b int", "", ""},
 	{"", "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'", "", ""},
 	{"", "BEGIN; DELETE FROM items WHERE id = 3; ALTER TABLE items ALTER is_new TYPE bool USING id > 5; COMMIT", "", "items"},
 	{"", "CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT id % 3 AS k, sum(price) AS price FROM items WHERE id > 1 GROUP BY 1", "", ""},

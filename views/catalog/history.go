@@ -18,8 +18,12 @@ type history struct {
 	taken, vacated map[qualifiedName]log.Position
 	// reshaped is when a relation's columns, a plain view's query, the name of an enum's label or the form of a publication's records last changed.
 	reshaped map[delta.RelationID]log.Position
-	// revalued is when the stored rows of a relation last came to show other values: a column has another type, or is new and has a default.
+	// revalued is when the stored rows of a relation last came to show other values: see showsOtherValues.
 	revalued map[delta.RelationID]log.Position
+	// columnNames has, by a relation's OID, the index of the last column that had each name. reselected is when the row filter or column list
+	// of a relation in a publication last changed, by the ids of the publication and the relation.
+	columnNames map[delta.RelationID]map[string]int
+	reselected  map[delta.RelationID]map[delta.RelationID]log.Position
 	// retyped is when the name of a type last came to mean other values in a cast: the type has taken the name of another one, or its labels
 	// or fields have changed.
 	retyped map[delta.RelationID]log.Position
@@ -36,14 +40,16 @@ type history struct {
 
 func newHistory() history {
 	return history{
-		taken:      map[qualifiedName]log.Position{},
-		vacated:    map[qualifiedName]log.Position{},
-		reshaped:   map[delta.RelationID]log.Position{},
-		revalued:   map[delta.RelationID]log.Position{},
-		retyped:    map[delta.RelationID]log.Position{},
-		created:    map[delta.RelationID]log.Position{},
-		recomputed: map[delta.RelationID][]log.Position{},
-		widths:     map[delta.RelationID]map[delta.RelationID]int{},
+		taken:       map[qualifiedName]log.Position{},
+		vacated:     map[qualifiedName]log.Position{},
+		reshaped:    map[delta.RelationID]log.Position{},
+		revalued:    map[delta.RelationID]log.Position{},
+		columnNames: map[delta.RelationID]map[string]int{},
+		reselected:  map[delta.RelationID]map[delta.RelationID]log.Position{},
+		retyped:     map[delta.RelationID]log.Position{},
+		created:     map[delta.RelationID]log.Position{},
+		recomputed:  map[delta.RelationID][]log.Position{},
+		widths:      map[delta.RelationID]map[delta.RelationID]int{},
 	}
 }
 
@@ -97,6 +103,9 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 	if !isCreatedOrDropped && after.AppendOnly && !after.SameRows(before) {
 		h.recomputed[id] = append(h.recomputed[id], at)
 	}
+	if !isCreatedOrDropped && h.showsOtherValues(before, after) {
+		h.revalued[id] = at
+	}
 	switch {
 	case before == nil:
 		if after != nil && after.Kind == MaterializedView {
@@ -107,24 +116,45 @@ func (h *history) note(old, s *Snapshot, id delta.RelationID, at log.Position) {
 		delete(h.recomputed, id)
 		delete(h.reshaped, id)
 		delete(h.revalued, id)
+		if _, isReplaced := s.ByOID(before.OID()); !isReplaced {
+			delete(h.columnNames, before.OID())
+		}
 	case gainsOnlySystemColumns(before, after): // No earlier query reads them.
 	case !slices.EqualFunc(before.Columns, after.Columns, readsSameValue) || after.Kind == View && before.Query != after.Query:
 		h.reshaped[id] = at
-		if after.Kind == View || showsOtherValues(before, after) {
-			h.revalued[id] = at
-		}
 	}
 }
 
-// showsOtherValues reports whether a stored row has a value under the definition after that it lacks under before.
-func showsOtherValues(before, after *Relation) bool {
-	for i, c := range after.Columns {
-		isNew := i >= len(before.Columns)
-		if !c.Hidden && (isNew && c.Before != nil || !isNew && c.Type.OID != before.Columns[i].Type.OID) {
-			return true
+// showsOtherValues reports whether a copy of a relation's rows, whose columns go by their names, lacks values under the definition after. That
+// is so if a column has another type, is new and has a default, is no longer generated, or has taken the name of another.
+func (h *history) showsOtherValues(before, after *Relation) (differs bool) {
+	names := h.columnNames[after.OID()]
+	for i, was := range before.Columns {
+		if isGone := i >= len(after.Columns) || after.Columns[i].Name != was.Name; isGone && !was.Hidden {
+			if names == nil {
+				names = map[string]int{}
+				h.columnNames[after.OID()] = names
+			}
+			names[was.Name] = i
 		}
 	}
-	return false
+	for i, c := range after.Columns {
+		was := Column{Type: c.Type}
+		if i < len(before.Columns) {
+			was = before.Columns[i]
+		}
+		holder, wasTaken := names[c.Name]
+		isTakenOver, hasDefault := c.Name != was.Name && wasTaken && holder != i, was.Name == "" && c.Before != nil
+		differs = differs || !c.Hidden && (isTakenOver || hasDefault || c.Type.OID != was.Type.OID || c.Generated == "" && was.Generated != "")
+	}
+	return differs || after.Kind == View && before.Query != after.Query
+}
+
+// Reselected returns the last Position at which a member got another row filter or column list.
+func (c *Catalog) Reselected(m *Member) log.Position {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.history.reselected[m.Publication][m.Published()]
 }
 
 // Revalued returns the last Position at which rows of a relation got other values, or were removed, without a change of those rows that a
@@ -168,9 +198,24 @@ func (h *history) notePublication(was, is *Publication, at log.Position) {
 	case was == nil:
 	case is == nil:
 		delete(h.reshaped, was.ID)
-	case slices.ContainsFunc(RecordOptions, isChanged) || !maps.EqualFunc(was.Selections, is.Selections, func(a, b *Selection) bool { return reflect.DeepEqual(a, b) }):
+		delete(h.reselected, was.ID)
+	case h.noteSelections(was, is, at) || slices.ContainsFunc(RecordOptions, isChanged):
 		h.reshaped[is.ID] = at
 	}
+}
+
+// noteSelections reports whether a publication's row filters or column lists have changed.
+func (h *history) noteSelections(was, is *Publication, at log.Position) (isChanged bool) {
+	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(was.Selections)), maps.Keys(is.Selections)) {
+		if reflect.DeepEqual(was.Selections[id], is.Selections[id]) {
+			continue
+		}
+		if h.reselected[is.ID] == nil {
+			h.reselected[is.ID] = map[delta.RelationID]log.Position{}
+		}
+		h.reselected[is.ID][id], isChanged = at, true
+	}
+	return isChanged
 }
 
 // noteType is note for a type. The old definition, was, is nil if the record creates the type. The new definition, is, is nil if the record
