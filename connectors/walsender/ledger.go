@@ -31,6 +31,8 @@ type entry struct {
 	Publications []string `json:",omitzero"`
 	// Copies is set if the slot's snapshot was for the copy of one table.
 	Copies bool `json:",omitzero"`
+	// Presences has the outputs that may not be truncated, by their names.
+	Presences map[string]presence `json:",omitempty"`
 
 	Cuts []log.Position `json:",omitzero"`
 }

@@ -70,7 +70,7 @@ func (s *Slots) planOutputs(snap *catalog.Snapshot, publications []string) (outp
 				out = newOutput(plan)
 				byID[m.Published()], outputs = out, append(outputs, out)
 			}
-			if err := out.add(plan); err != nil {
+			if err := out.add(p, plan); err != nil {
 				return nil, err
 			}
 			out.reselected = later(out.reselected, s.o.Catalog.Reselected(m))
@@ -107,8 +107,7 @@ func newOutput(plan *schemachange.Records) *output {
 }
 
 // add adds a member of a publication.
-func (o *output) add(plan *schemachange.Records) (err error) {
-	p := plan.Publication
+func (o *output) add(p *catalog.Publication, plan *schemachange.Records) (err error) {
 	if !reflect.DeepEqual(o.selection, p.Selections[o.rel.ID]) {
 		return errs.SQL(codes.FeatureNotSupported, "cannot use different row filters or column lists for %q in different publications", o.rel.Name)
 	}
@@ -156,10 +155,6 @@ func (o *output) uniqueColumns() (columns []int) {
 func (o *output) mayTruncate() bool {
 	expires := func(in input) bool { return in.rel.OnlyAdds() && in.rel.Expires() }
 	return o.truncates && o.inserts && !slices.ContainsFunc(o.inputs, expires)
-}
-
-func (o *output) hasName(other *output) bool {
-	return o.rel.Schema == other.rel.Schema && o.rel.Name == other.rel.Name
 }
 
 // inputsOf returns the stored relations that outputs read.

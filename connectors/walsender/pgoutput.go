@@ -39,8 +39,8 @@ func (e *encoder) changeLSN() sql.LSN {
 	return commitLSN(e.at) - numbers + sql.LSN(e.changes%numbers)
 }
 
-// start begins the message of a change, after those of the transaction and the relation if they are due.
-func (e *encoder) start(tag byte, out *output) error {
+// start begins the message of a change, after those of the transaction and the relations if they are due.
+func (e *encoder) start(tag byte, outputs ...*output) error {
 	if e.changes == 0 {
 		committed, err := e.begin(e.at)
 		if err != nil {
@@ -53,7 +53,10 @@ func (e *encoder) start(tag byte, out *output) error {
 			return err
 		}
 	}
-	if !out.isAnnounced {
+	for _, out := range outputs {
+		if out.isAnnounced {
+			continue
+		}
 		out.isAnnounced = true
 		if err := e.to.Send(0, appendRelation(e.message[:0], out)); err != nil {
 			return err
@@ -170,11 +173,17 @@ func (e *encoder) changeByKey(out *output, before, after []byte) error {
 	return e.finish()
 }
 
-func (e *encoder) truncate(out *output) error {
-	if err := e.start('T', out); err != nil {
+func (e *encoder) truncate(outputs []*output) error {
+	if len(outputs) == 0 {
+		return nil
+	}
+	if err := e.start('T', outputs...); err != nil {
 		return err
 	}
-	e.message = appendOID(append(e.message, 0, 0, 0, 1, 0), out) // one relation, and no options
+	e.message = append(binary.BigEndian.AppendUint32(e.message, uint32(len(outputs))), 0) // no options
+	for _, out := range outputs {
+		e.message = appendOID(e.message, out)
+	}
 	return e.finish()
 }
 

@@ -273,6 +273,44 @@ func TestColumnsThatAppearAreSent(t *testing.T) {
 	c.expect(t, "truncate events +events(1,2)")
 }
 
+func TestNothingIsTruncatedWithoutLeave(t *testing.T) {
+	t.Parallel()
+	server := nodetest.Start(t)
+	db := server.Connect(t)
+	nodetest.Exec(t, db, "CREATE TABLE t (id int PRIMARY KEY, n int)", "CREATE PUBLICATION pub FOR TABLE t WITH (publish = 'insert')", createSlot)
+	c := connect(t, server, "miracledb").start(t, 0)
+	nodetest.Exec(t, db, "INSERT INTO t VALUES (1, 1), (2, 2)")
+	c.expect(t, "+t(1,1) +t(2,2)")
+	nodetest.Exec(t, db, "DELETE FROM t WHERE id = 1", "UPDATE t SET n = 0", "ALTER TABLE t ALTER n TYPE bigint USING n + 1", "INSERT INTO t VALUES (3, 3)")
+	c.expect(t, "+t(3,3)")
+	c.finish(t, c.end)
+	nodetest.Exec(t, db, "INSERT INTO t VALUES (4, 4)", "ALTER TABLE t ALTER n TYPE int")
+	c.start(t, 0).expect(t, "55000")
+}
+
+func TestExpiringEventsArriveAfterAnAbsence(t *testing.T) {
+	t.Parallel()
+	server := nodetest.Start(t)
+	db := server.Connect(t)
+	const create = "CREATE TABLE events (n int) WITH (append_only, retention = '1 day')"
+	nodetest.Exec(t, db, create, "CREATE TABLE t (n int)", "CREATE PUBLICATION pub FOR TABLE events, t", createSlot, "INSERT INTO events VALUES (1)")
+	c := connect(t, server, "miracledb").start(t, 0)
+	c.expect(t, "+events(1)")
+	nodetest.Exec(t, db, "ALTER PUBLICATION pub DROP TABLE events", "INSERT INTO events VALUES (2)", "INSERT INTO t VALUES (0)")
+	c.expect(t, "+t(0)")
+	absent := c.end
+	nodetest.Exec(t, db, "ALTER PUBLICATION pub ADD TABLE events")
+	c.expect(t, "+events(2)")
+	c.finish(t, absent)
+	c.start(t, 0).expect(t, "+events(2)")
+	c.finish(t, c.end)
+
+	nodetest.Exec(t, db, "INSERT INTO events VALUES (3)", "DROP PUBLICATION pub; CREATE PUBLICATION pub FOR TABLE events")
+	c.start(t, 0).expect(t, "+events(3)")
+	nodetest.Exec(t, db, "DROP TABLE events", create, "INSERT INTO events VALUES (4)", "ALTER PUBLICATION pub ADD TABLE events")
+	c.expect(t, "55000")
+}
+
 func TestDropWaitsForTheSubscriber(t *testing.T) {
 	t.Parallel()
 	server := nodetest.Start(t)

@@ -35,7 +35,7 @@ func (r *round) findOldRows(out *output) *oldRows {
 		return nil
 	}
 	if r.previous != nil {
-		i := slices.IndexFunc(r.earlier, out.hasName)
+		i := slices.IndexFunc(r.earlier, func(o *output) bool { return o.name() == out.name() })
 		if i >= 0 && !r.earlier[i].isFull && slices.Equal(r.earlier[i].keyNames(), out.keyNames()) {
 			return &oldRows{r.previous.Value, r.earlier[i], true}
 		}
@@ -61,32 +61,86 @@ func (r *round) cannotResend(out *output) error {
 		"do not publish truncate.", out.rel.Name, r.from)
 }
 
-func (r *round) resend(ctx context.Context, out *output) error {
+// comparison is a table with a tally of the rows that the subscriber has.
+type comparison struct {
+	out  *output
+	rows *spill.Tally
+}
+
+func (r *round) closeComparisons() {
+	for _, c := range r.compared {
+		c.rows.Close()
+	}
+}
+
+// chooseResend has an output sent again instead of its history.
+func (r *round) chooseResend(ctx context.Context, out *output) error {
 	if old := r.findOldRows(out); old != nil {
 		rows := r.o.Bus.Feed.Tally()
-		defer rows.Close()
-		if err := r.tally(ctx, rows, out, old, r.from, -1); err == nil {
-			return r.sendDifference(ctx, rows, out)
-		} else if !errs.Is(err, errs.NotFound) {
+		err := r.tally(ctx, rows, out, old, r.from, -1)
+		if err == nil {
+			r.followed = slices.DeleteFunc(r.followed, func(f followed) bool { return f.out == out })
+			r.compared = append(r.compared, comparison{out, rows})
+			return nil
+		}
+		if rows.Close(); !errs.Is(err, errs.NotFound) {
 			return err
 		}
 	}
 	if !out.mayTruncate() {
 		return r.cannotResend(out)
 	}
-	// The subscriber may not have a table for a new relation yet, and would stop at its TRUNCATE.
-	isNew := r.from.Less(r.o.Catalog.Named(out.rel)) && r.from.Less(out.since) && r.o.Catalog.Vacated(out.rel).IsZero() && !r.isCopying(r.from)
-	if !isNew {
-		if err := r.encoder.truncate(out); err != nil {
+	r.reload(out)
+	return nil
+}
+
+// reload has an output truncated and filled. So are the tables that refer to it, because PostgreSQL truncates a table only together with those.
+func (r *round) reload(out *output) {
+	if slices.Contains(r.reloaded, out) {
+		return
+	}
+	r.reloaded = append(r.reloaded, out)
+	r.followed = slices.DeleteFunc(r.followed, func(f followed) bool { return f.out == out })
+	for _, other := range r.outputs {
+		if other.mayTruncate() && slices.ContainsFunc(other.rel.ForeignKeys, func(k catalog.ForeignKey) bool { return k.Table == out.rel.ID }) {
+			r.reload(other)
+		}
+	}
+}
+
+// resend sends the outputs that were chosen for that, in the transaction that ends at the version.
+func (r *round) resend(ctx context.Context) error {
+	if len(r.compared)+len(r.reloaded) == 0 {
+		return nil
+	}
+	v := r.v.Value
+	if err := r.beginAt(v.At); err != nil {
+		return err
+	}
+	for _, c := range r.compared {
+		if slices.Contains(r.reloaded, c.out) {
+			continue
+		}
+		if err := r.sendDifference(ctx, c.rows, c.out); err != nil {
 			return err
 		}
 	}
-	for _, in := range out.inputs {
-		if err := r.eachRow(ctx, r.v.Value, in.rel, r.v.Value.At, func(c *feed.Change) error { return r.sendChange(ctx, out, in, c) }); err != nil {
-			return err
+	if err := r.encoder.truncate(slices.DeleteFunc(slices.Clone(r.reloaded), r.isFirstOfItsName)); err != nil {
+		return err
+	}
+	for _, out := range r.reloaded {
+		for _, in := range out.inputs {
+			if err := r.eachRow(ctx, v, in.rel, v.At, func(c *feed.Change) error { return r.sendChange(ctx, out, in, c) }); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
+}
+
+// isFirstOfItsName reports whether the subscriber has no rows of an output. It may not even have its table, and would stop at a TRUNCATE.
+func (r *round) isFirstOfItsName(out *output) bool {
+	return r.from.Less(r.o.Catalog.Named(out.rel)) && r.from.Less(out.since) && r.o.Catalog.Vacated(out.rel).IsZero() && !r.isCopying()
 }
 
 var errEndOfRows = errors.New("the snapshot is complete")

@@ -21,9 +21,10 @@ type round struct {
 	v held
 	// earlier are the outputs of the previous version.
 	earlier []*output
-	// followed are the inputs whose history is sent, and resent the outputs that are sent again instead.
+	// followed are the inputs whose history is sent. compared and reloaded are the outputs that are sent again instead: see resend.go.
 	followed []followed
-	resent   []*output
+	compared []comparison
+	reloaded []*output
 }
 
 type followed struct {
@@ -33,50 +34,64 @@ type followed struct {
 }
 
 func (r *round) send(ctx context.Context) error {
+	defer r.closeComparisons()
 	for _, out := range r.outputs {
-		if err := r.choose(out); err != nil {
+		if err := r.choose(ctx, out); err != nil {
 			return err
 		}
 	}
 	if err := r.sendHistory(ctx); err != nil {
 		return err
 	}
-	for _, out := range r.resent {
-		if err := r.beginAt(r.v.Value.At); err != nil {
-			return err
-		}
-		if err := r.resend(ctx, out); err != nil {
-			return err
-		}
+	if err := r.resend(ctx); err != nil {
+		return err
 	}
 	return r.commit()
 }
 
 // choose decides whether an output's history is sent, or the relation again.
-func (r *round) choose(out *output) error {
+func (r *round) choose(ctx context.Context, out *output) error {
+	if slices.Contains(r.reloaded, out) {
+		return nil
+	}
 	after := r.from
 	if !r.isContinuous {
 		readsSince, err := r.by.MayFollow(out.rel)
 		if err != nil {
 			return err
 		}
-		isReplaced, isNew := r.from.Less(r.o.Catalog.Vacated(out.rel)), r.from.Less(out.since)
-		switch {
-		case isNew && !isReplaced && !(out.copies && out.mayTruncate()):
-			// As in PostgreSQL, the subscriber copies the rows that the relation had when it joined.
-			if after = out.since; after.Less(readsSince) {
-				return r.chooseResend(out)
-			}
-		case isNew, isReplaced, r.from.Less(readsSince), r.isUnknown(out):
-			return r.chooseResend(out)
-		case r.isRevalued(out) && (out.mayTruncate() || r.findOldRows(out) != nil):
-			return r.chooseResend(out)
+		if after, err = r.findBeginning(out); err != nil {
+			return err
+		}
+		isRevalued := r.isRevalued(out) && !r.from.Less(out.since) && (out.mayTruncate() || r.findOldRows(out) != nil)
+		if after.IsZero() || after.Less(readsSince) || isRevalued || after == r.from && r.isUnknown(out) {
+			return r.chooseResend(ctx, out)
 		}
 	}
 	for _, in := range out.inputs {
 		r.followed = append(r.followed, followed{in, out, after})
 	}
 	return nil
+}
+
+// findBeginning returns the Position after which the subscriber needs an output's changes, or zero if it needs the relation again.
+func (r *round) findBeginning(out *output) (log.Position, error) {
+	had, isKnown := r.slot.stored.Presences[out.name()]
+	switch {
+	case r.from.Less(r.o.Catalog.Vacated(out.rel)):
+		return log.Position{}, nil
+	case !r.from.Less(out.since):
+		return r.from, nil
+	case out.copies && out.mayTruncate():
+		return log.Position{}, nil
+	case !out.copies || !isKnown: // As in PostgreSQL, the subscriber copies the rows that the relation had when it joined.
+		return out.since, nil
+	case had.Relation != out.rel.ID || !had.Until.IsZero() && r.isCopying():
+		return log.Position{}, r.cannotResend(out)
+	case !had.Until.IsZero() && had.Until.Less(r.from):
+		return had.Until, nil
+	}
+	return r.from, nil
 }
 
 // isUnknown reports whether this node does not know the rows that a view of an output had at the stream's Position.
@@ -95,15 +110,6 @@ func (r *round) isRevalued(out *output) bool {
 	return r.from.Less(at)
 }
 
-func (r *round) chooseResend(out *output) error {
-	if !out.mayTruncate() && r.findOldRows(out) == nil {
-		return r.cannotResend(out)
-	}
-	r.followed = slices.DeleteFunc(r.followed, func(f followed) bool { return f.out == out })
-	r.resent = append(r.resent, out)
-	return nil
-}
-
 // subscribe opens the history of the followed inputs, and returns its first events. An output whose history is gone is sent again.
 func (r *round) subscribe(ctx context.Context) (*bus.Subscription, []followed, []bus.Event, error) {
 	for {
@@ -113,7 +119,7 @@ func (r *round) subscribe(ctx context.Context) (*bus.Subscription, []followed, [
 			if f.rel.Kind != catalog.Table || r.o.Tables.IsBehind(f.rel.ID) || r.o.Tables.ChangedSince(f.rel.ID, f.after) {
 				read = append(read, f)
 				sources = append(sources, bus.Source{Relation: f.rel.ID, From: feed.Place{After: f.after}, Unique: f.out.uniqueColumns(),
-					IsNew: f.after != r.from, HoldsRows: f.out.mayTruncate()})
+					IsNew: r.from.Less(f.after), HoldsRows: f.out.mayTruncate()})
 			}
 		}
 		events, err := r.o.Bus.SubscribeTo(ctx, r.v, sources...)
@@ -126,7 +132,7 @@ func (r *round) subscribe(ctx context.Context) (*bus.Subscription, []followed, [
 		}
 		events.Close()
 		if e, ok := errors.AsType[*bus.StartError](err); ok && errs.Is(err, errs.NotFound) {
-			err = r.chooseResend(read[e.Source].out)
+			err = r.chooseResend(ctx, read[e.Source].out)
 		}
 		if err != nil {
 			return nil, nil, nil, err
@@ -147,7 +153,7 @@ func (r *round) sendHistory(ctx context.Context) error {
 	for ; err == nil && len(batch) > 0; batch, err = events.Next() {
 		for i := range batch {
 			e := &batch[i]
-			if r.encoder.at.Less(e.Position) {
+			if !r.from.Less(r.encoder.at) || r.encoder.at.Less(e.Position) {
 				at, err := endOf(e.Position)
 				if err == nil {
 					err = r.beginAt(at)
@@ -173,7 +179,8 @@ func (r *round) sendHistory(ctx context.Context) error {
 // findEnds returns a function that gives the end of the transaction to which a change at a Position belongs.
 func (r *round) findEnds() (func(log.Position) (log.Position, error), error) {
 	// A table that is handed over within a merged transaction would get some changes twice. That is worse than a relation that is late.
-	if len(r.resent) > 0 && !r.isCopying(r.from) {
+	isLate := func(f followed) bool { return f.after.Less(r.from) }
+	if (len(r.compared)+len(r.reloaded) > 0 || slices.ContainsFunc(r.followed, isLate)) && !r.isCopying() {
 		return func(log.Position) (log.Position, error) { return r.v.Value.At, nil }, nil
 	}
 	var inputs []*catalog.Relation

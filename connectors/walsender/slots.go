@@ -285,16 +285,16 @@ func (s *Slots) allLocked() map[string]entry {
 	return all
 }
 
-// isCopying reports whether a subscriber may hand a table over from its copy to its main stream after a Position.
-func (s *Slots) isCopying(after log.Position) bool {
+// isCopying reports whether the subscriber may hand a table over from the slot of its copy to this stream.
+func (s *stream) isCopying() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, e := range s.allLocked() {
-		if e.Copies && !s.hasLapsed(&e) {
+	for name, e := range s.allLocked() {
+		if e.Copies && name != s.slot.name && !s.hasLapsed(&e) {
 			return true
 		}
 	}
-	return after.Less(s.mu.copied)
+	return s.from.Less(s.mu.copied)
 }
 
 // List implements session.Slots.

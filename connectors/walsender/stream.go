@@ -204,6 +204,11 @@ func (s *stream) advance(ctx context.Context, v held) error {
 			return err
 		}
 	}
+	if !s.isContinuous {
+		if err := s.notePresences(ctx); err != nil {
+			return err
+		}
+	}
 	s.from, s.isContinuous = v.Value.At, true
 	s.progress.catchUp()
 	return nil
@@ -270,5 +275,8 @@ func (s *stream) storeConfirmed(ctx context.Context, confirmed log.Position) err
 	} else if confirmed == s.o.Log.End() {
 		e.Time = s.o.Clock.Now()
 	}
-	return s.store(ctx, s.slot, e)
+	if err := s.store(ctx, s.slot, e); err != nil || !s.isContinuous {
+		return err
+	}
+	return s.notePresences(ctx)
 }

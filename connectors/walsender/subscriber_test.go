@@ -258,6 +258,8 @@ func TestEveryKindOfRelationArrives(t *testing.T) {
 	}
 }
 
+const parts = "parts (id int PRIMARY KEY, item int REFERENCES items)"
+
 // migrations are run one after the other. Each has what the subscriber runs first, and the tables that it truncates if the subscriber is
 // connected and if it is not.
 var migrations = []struct{ subscriber, publisher, connected, away string }{
@@ -268,7 +270,8 @@ var migrations = []struct{ subscriber, publisher, connected, away string }{
 	{"ALTER TABLE items ADD a int, ADD b int", "ALTER TABLE items ADD a int DEFAULT 7, ADD b int DEFAULT 8", "", ""},
 	{"", "ALTER TABLE items RENAME a TO c; ALTER TABLE items RENAME b TO a; ALTER TABLE items RENAME c TO b; ALTER TABLE items DROP b; ALTER TABLE items ADD b int", "", ""},
 	{"", "ALTER TYPE mood RENAME VALUE 'sad' TO 'blue'", "", ""},
-	{"", "BEGIN; DELETE FROM items WHERE id = 3; ALTER TABLE items ALTER is_new TYPE bool USING id > 5; COMMIT", "", "items"},
+	{"", "BEGIN; DELETE FROM items WHERE id = 3; ALTER TABLE items ALTER is_new TYPE bool USING id > 5; COMMIT", "", "items parts"},
+	{"", "SELECT erase_key('items', 9)", "", "?"},
 	{"", "CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT id % 3 AS k, sum(price) AS price FROM items WHERE id > 1 GROUP BY 1", "", ""},
 	{"", `BEGIN; DROP MATERIALIZED VIEW sums; CREATE MATERIALIZED VIEW sums AS SELECT id % 2 AS k, sum(price) AS price FROM items GROUP BY 1;
 		ALTER PUBLICATION pub ADD TABLE sums; COMMIT`, "sums", "sums"},
@@ -288,11 +291,11 @@ func TestSubscriberAddsUpAfterMigrations(t *testing.T) {
 			server := nodetest.Start(t)
 			c := server.Connect(t)
 			nodetest.Exec(t, c, types, "CREATE TABLE items (id int PRIMARY KEY, price int, m mood)", "INSERT INTO items SELECT i, i, 'sad' FROM generate_series(1, 9) i",
-				"CREATE TABLE plans (id int PRIMARY KEY, name text)", "INSERT INTO plans VALUES (1, 'free'), (2, 'trial')",
+				"CREATE TABLE "+parts, "INSERT INTO parts VALUES (1, 1)", "CREATE TABLE plans (id int PRIMARY KEY, name text)", "INSERT INTO plans VALUES (1, 'free'), (2, 'trial')",
 				"CREATE TABLE events (who text, n int) WITH (append_only, key = 'who')", "INSERT INTO events VALUES ('ann', 1), ('bob', 2), ('bob', 3)",
-				"CREATE MATERIALIZED VIEW sums AS SELECT id % 3 AS k, sum(price) AS price FROM items GROUP BY 1", "CREATE PUBLICATION pub FOR TABLE items, plans, events, sums")
+				"CREATE MATERIALIZED VIEW sums AS SELECT id % 3 AS k, sum(price) AS price FROM items GROUP BY 1", "CREATE PUBLICATION pub FOR TABLE items, parts, plans, events, sums")
 			s := startSubscriber(t, "")
-			s.create(t, "items (id int PRIMARY KEY, price int, m text)", "plans (id int PRIMARY KEY, name text)", "events (who text, n int)", "sums (k int PRIMARY KEY, price bigint)")
+			s.create(t, "items (id int PRIMARY KEY, price int, m text)", parts, "plans (id int PRIMARY KEY, name text)", "events (who text, n int)", "sums (k int PRIMARY KEY, price bigint)")
 			s.subscribe(t, server.DSN(), "")
 			s.awaitCopies(t)
 			for _, m := range migrations {
@@ -307,7 +310,7 @@ func TestSubscriberAddsUpAfterMigrations(t *testing.T) {
 				nodetest.Exec(t, s.Conn, m.subscriber)
 				nodetest.Exec(t, c, m.publisher, "UPDATE items SET price = price + 1 WHERE id = 4", "INSERT INTO events VALUES ('di', 5)")
 				nodetest.Exec(t, s.Conn, "ALTER SUBSCRIPTION sub ENABLE")
-				s.equals(t, c, "events", "items", "plans", "sums")
+				s.equals(t, c, "events", "items", "parts", "plans", "sums")
 				if truncated == "?" { // Either way is right.
 					nodetest.Exec(t, s.Conn, "DELETE FROM truncated")
 				} else {
