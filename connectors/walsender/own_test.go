@@ -24,7 +24,7 @@ func TestMiracleDBSubscribesToMiracleDB(t *testing.T) {
 	}
 	advances()
 	p.Kill()
-	p = p.Restart(t)
+	p = p.Restart(t).Await(t)
 	advances()
 	source = p.Connect(t)
 	nodetest.Exec(t, source, fmt.Sprintf(wideRow, 2), "ALTER TABLE pairs ADD w int DEFAULT 4", "ALTER TABLE pairs ALTER v TYPE bigint USING b * 1e10",

@@ -140,7 +140,8 @@ func (r *round) resend(ctx context.Context) error {
 
 // isFirstOfItsName reports whether the subscriber has no rows of an output. It may not even have its table, and would stop at a TRUNCATE.
 func (r *round) isFirstOfItsName(out *output) bool {
-	return r.from.Less(r.o.Catalog.Named(out.rel)) && r.from.Less(out.since) && r.o.Catalog.Vacated(out.rel).IsZero() && !r.isCopying()
+	isNew := out.rel.Version == 1 && out.rel.Replaces == 0 && r.from.Less(out.rel.Since)
+	return isNew && r.o.Catalog.Vacated(out.rel).IsZero() && !r.isCopying()
 }
 
 var errEndOfRows = errors.New("the snapshot is complete")

@@ -179,7 +179,7 @@ func TestViewsArriveThroughKillsOfBothSides(t *testing.T) {
 	}
 	s.connect(t)
 	s.awaitChecks(t)
-	c := p.Connect(t)
+	c := p.Await(t).Connect(t)
 	nodetest.Exec(t, c, "SELECT reprocess('cities')")
 	s.awaitChecks(t)
 	stop()

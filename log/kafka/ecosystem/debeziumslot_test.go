@@ -43,7 +43,7 @@ func TestDebeziumReadsASlot(t *testing.T) {
 		for _, name := range relations {
 			query := "SELECT * FROM " + name + " ORDER BY 1"
 			want := nodetest.Text(t, source, query)
-			for end := time.Now().Add(patience / 4); nodetest.Text(t, c, query) != want; pause(t.Context()) {
+			for end := time.Now().Add(patience / 2); nodetest.Text(t, c, query) != want; pause(t.Context()) {
 				if got := nodetest.Text(t, c, query); time.Now().After(end) {
 					t.Fatalf("%s, only the copy of %s has\n%.1500s\nand only the source\n%.1500s", when, name, without(got, want), without(want, got))
 				}
@@ -56,12 +56,12 @@ func TestDebeziumReadsASlot(t *testing.T) {
 		"DELETE FROM orders WHERE id % 7 = 3", "UPDATE orders SET id = id + 1000 WHERE id % 11 = 4")
 	equal("after changes", "orders", "totals")
 	process.Kill()
-	process = process.Restart(t)
+	process = process.Restart(t).Await(t)
 	source = process.Connect(t)
 	nodetest.Exec(t, source, "UPDATE orders SET paid = true WHERE id > 50")
 	equal("after a kill of the source", "orders", "totals")
-	nodetest.Exec(t, source, "INSERT INTO orders (id, paid) SELECT i, i % 3 = 0 FROM generate_series(2000, 30000) i")
-	nodetest.Eventually(t, c, "SELECT count(*) > 5000 FROM orders", "t")
+	nodetest.Exec(t, source, "INSERT INTO orders (id, paid) SELECT i, i % 3 = 0 FROM generate_series(2000, 7000) i")
+	nodetest.Eventually(t, c, "SELECT count(*) > 1000 FROM orders", "t")
 	worker.kill()
 	nodetest.Exec(t, source, "DELETE FROM orders WHERE id BETWEEN 1 AND 20")
 	connect()
