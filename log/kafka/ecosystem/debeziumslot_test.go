@@ -16,6 +16,7 @@ import (
 // snapshot, after changes, and after kills of the source and of the connector.
 func TestDebeziumReadsASlot(t *testing.T) {
 	jars := conformance(t) + string(os.PathListSeparator) + testenv.Debezium(t)
+	t.Setenv(nodetest.DefaultLogEnv, "1")
 	process := nodetest.StartProcess(t, t.TempDir())
 	source := process.Connect(t)
 	nodetest.Exec(t, source, "CREATE TABLE orders ("+orderColumns+")", fmt.Sprintf(someOrders, 1, 100),
