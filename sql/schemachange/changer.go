@@ -52,7 +52,10 @@ type pending struct {
 	heldRows map[delta.RelationID]func()
 	// debts has the members of publications that the transaction has dropped.
 	debts map[delta.RelationID]debt
-	// migrates is set once a user's statement has redefined a published relation. Erasures and upgrades leave the sent records alone.
+	// repaired has the relations whose rows a repair computes again. If a topic cannot take their events back, the commit checks that they
+	// only gain rows (checkOnlyGains).
+	repaired []delta.RelationID
+	// migrates is set once a statement or an erasure has redefined a published relation. Upgrades leave the sent records alone.
 	migrates bool
 }
 

@@ -178,14 +178,15 @@ func (d *definer) holdEvents(view *catalog.Relation) error {
 }
 
 // quiesce waits until the publications of an append-only view have sent all its rows. If one cannot catch up, the erasure is refused.
-// A repeated erasure must not be refused, so the view is then removed from that publication.
+// A repeated erasure must not be refused, so the view is then removed from that publication. It is also removed if the transaction would have
+// to write the deletes, because a server that is starting runs no publisher yet.
 func (d *definer) quiesce(view *catalog.Relation, repeated bool) error {
 	if err := d.holdEvents(view); err != nil {
 		return err
 	}
 	snap := d.s.snapshot()
 	for _, m := range findSendingMembers(snap, view) {
-		if d.s.db.o.Publisher.Drain(d.ctx, m) {
+		if d.s.db.o.Publisher.Drain(d.ctx, m) && !(repeated && d.needsRetraction(m)) {
 			continue
 		}
 		if !repeated {
@@ -200,6 +201,13 @@ func (d *definer) quiesce(view *catalog.Relation, repeated bool) error {
 		}
 	}
 	return nil
+}
+
+// needsRetraction reports whether a member takes rows back, and cannot find them in its topic.
+func (d *definer) needsRetraction(m *catalog.Member) bool {
+	snap := d.s.snapshot()
+	plan, err := planUnchecked(snap, snap.PublicationByID(m.Publication), m)
+	return err == nil && m.Topic != "" && d.takesBack(plan) && !(d.canReconcile(m) && d.inspectTopic(m.Topic).isComplete)
 }
 
 // keptAs returns the kind of a materialized view that would lose other rows if it were computed again; otherwise "".
@@ -229,5 +237,6 @@ func (d *definer) computeWithout(view *catalog.Relation, repeated bool) error {
 		return err
 	}
 	view, _ = d.s.snapshot().ByID(view.ID)
+	d.s.migrates = true // The commit takes the erased rows back where it can. No erasure is refused for the others.
 	return d.add(&catalog.Record{ID: view.ID, Relation: nextGeneration(view)})
 }

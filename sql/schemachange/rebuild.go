@@ -24,6 +24,7 @@ func (s *Changer) Rebuild(ctx context.Context, rel *catalog.Relation, findings [
 	if now, ok := s.snapshot().ByID(rel.ID); !ok || now.Version != rel.Version {
 		return errs.SQL(codes.SerializationFailure, "relation %q was changed concurrently", rel.Name).WithHint("Retry the statement.")
 	}
+	before, earlier := s.snapshot(), s.records()
 	next := clone(rel)
 	changed := map[delta.RelationID]*catalog.Relation{rel.ID: next}
 	for _, f := range findings {
@@ -47,7 +48,16 @@ func (s *Changer) Rebuild(ctx context.Context, rel *catalog.Relation, findings [
 		records = append(records, &catalog.Record{ID: id, Relation: changed[id], Topic: s.topicOf(changed[id])})
 	}
 	records = append(records, &catalog.Record{ID: next.ID, Relation: next, Topic: s.topicOf(next)})
-	return d.add(records...)
+	if err := d.add(records...); err != nil {
+		return err
+	}
+	if !next.SameRows(rel) {
+		s.repaired = append(s.repaired, rel.ID)
+		if err := d.holdEvents(next); err != nil {
+			return err
+		}
+	}
+	return s.followPublications(ctx, before, earlier)
 }
 
 // renewIndex gives an index or foreign key of rel a new id, in the foreign keys that refer to it too. changed has the new definitions.

@@ -200,6 +200,9 @@ func (d *definer) keepsRecords(m *catalog.Member, before *catalog.Snapshot) erro
 	if is == nil || !is.Source.OnlyAdds() || d.takesBack(is) || !is.renamesLabels(was) && !isComputedAgain(before, d.s.snapshot(), is.Source) {
 		return nil
 	}
+	if m.Topic != "" && slices.Contains(d.s.repaired, is.Source.ID) && !is.renamesLabels(was) {
+		return nil
+	}
 	if is.Source.AppendOnly {
 		return d.keepsSent(is.Source)
 	}
@@ -227,7 +230,8 @@ func (d *definer) replaceOutdated() error {
 		case is.Retracts():
 			return is.renamesLabels(was) || is.changesFields(was)
 		}
-		return is.Source.AppendOnly && d.takesBack(is) && (is.renamesLabels(was) || isComputedAgain(committed, snap, is.Source))
+		isCorrected := d.takesBack(is) || slices.Contains(d.s.repaired, is.Source.ID)
+		return is.Source.AppendOnly && isCorrected && (is.renamesLabels(was) || isComputedAgain(committed, snap, is.Source))
 	}
 	for _, m := range snap.Members(isOutdated) {
 		source, _ := snap.ByID(m.Relation)

@@ -128,6 +128,11 @@ func IsComplete(l log.Log, t log.Topic) bool {
 	return !cut || !slices.ContainsFunc(log.Starts(l, t), func(start int64) bool { return start > 0 })
 }
 
+// canReconcile reports whether the publisher can compare a member's topic with its relation.
+func (d *definer) canReconcile(m *catalog.Member) bool {
+	return log.LevelOf(d.s.db.o.Log) >= log.LevelExact && !m.Routes() && !d.s.snapshot().Sharded(cmp.Or(d.topicRelation(m.Topic), &catalog.Relation{}))
+}
+
 // beginMember decides how a new member gets its topic from the earlier rows to its own.
 func (d *definer) beginMember(m *catalog.Member) error {
 	snap := d.s.snapshot()
@@ -142,7 +147,7 @@ func (d *definer) beginMember(m *catalog.Member) error {
 			return err
 		}
 	}
-	canReconcile := log.LevelOf(d.s.db.o.Log) >= log.LevelExact && !m.Routes() && !snap.Sharded(cmp.Or(d.topicRelation(m.Topic), &catalog.Relation{}))
+	canReconcile := d.canReconcile(m)
 	mayWait := canReconcile && topic.isComplete && is.Retracts()
 	if stays && is.Source.Kind == catalog.Table {
 		if isSent, err := d.sendDifference(continued, is, mayWait); isSent || err != nil {
