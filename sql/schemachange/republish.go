@@ -180,7 +180,7 @@ func (d *definer) takeOver(is *Records, topic topicState, canReconcile bool) err
 	i := slices.IndexFunc(ended, func(old *catalog.Member) bool { return old.Topic == m.Topic && old.Tag == m.Tag })
 	isKnown := canReconcile && topic.isComplete
 	switch {
-	case i < 0 && (!topic.hasRecords || p.AllTables && m.Tag != "" && !d.mayHaveSent(is)): // A new table need not read a shared topic.
+	case i < 0 && (!topic.hasRecords || p.AllTables && m.Tag != "" && !d.mayHaveSent(is) && !d.hasAbandoned(m)): // A new table need not read a shared topic.
 		return nil
 	case isKnown:
 	case i >= 0:
@@ -190,7 +190,11 @@ func (d *definer) takeOver(is *Records, topic topicState, canReconcile bool) err
 		if err := d.retract(ended[i], m); err != nil {
 			return err
 		}
-	case m.Tag != "" || m.Routes() || !d.mayHaveSent(is):
+	case !d.mayHaveOldRows(is):
+	case m.Routes():
+		return errs.SQL(codes.ObjectNotInPrerequisiteState, "publication %q cannot tell which rows the consumers of the topics %q have", p.Name, m.Topic).
+			WithDetail("An earlier publication has written them, such as %q.", d.findRoutedTopic(m)).
+			WithHint("Set another topic, or delete these with DROP FOREIGN TABLE. Or leave the earlier rows as they are, with copy_data = false.")
 	case topic.isComplete:
 		return notUpgraded("publishing to a topic with the rows of an earlier publication")
 	default:
@@ -209,6 +213,36 @@ func (d *definer) takeOver(is *Records, topic topicState, canReconcile bool) err
 // isRetagged reports whether an ended member's relation stays in its topic under another tag. beginMember retracts its rows then.
 func (d *definer) isRetagged(old *catalog.Member) bool {
 	return slices.ContainsFunc(d.s.listBegun(), func(m *catalog.Member) bool { return m.Continues == old.ID && m.Topic == old.Topic && m.Tag != old.Tag })
+}
+
+// mayHaveOldRows reports whether the consumers of a new member's topics may have rows that it should remove. A new table of a publication FOR
+// ALL TABLES is copied whatever copy_data says, so the option is asked too.
+func (d *definer) mayHaveOldRows(r *Records) bool {
+	m := r.Member
+	if m.Tag == "" && !m.Routes() {
+		return d.mayHaveSent(r)
+	}
+	return r.Publication.Is("copy_data") && d.hasAbandoned(m) && (!m.Routes() || d.findRoutedTopic(m) != "")
+}
+
+// hasAbandoned reports whether an earlier transaction has ended a member whose place a new one takes.
+func (d *definer) hasAbandoned(m *catalog.Member) bool {
+	return slices.ContainsFunc(d.s.db.o.Catalog.Abandoned(), func(a catalog.AbandonedRows) bool {
+		return a.Topic == m.Topic && (m.Tag == "" || a.Name == m.Tag)
+	})
+}
+
+// findRoutedTopic returns a topic with records that a member's column could name, or "".
+func (d *definer) findRoutedTopic(m *catalog.Member) string {
+	for _, t := range d.s.db.o.Log.Topics() {
+		if !m.MayWrite(t.Name) || d.checkTopicName(t.Name) != nil {
+			continue
+		}
+		if rel := d.topicRelation(t.Name); rel != nil && rel.AsTable().Kind != catalog.Table && d.inspectTopic(t.Name).hasRecords {
+			return t.Name
+		}
+	}
+	return ""
 }
 
 // mayHaveSent reports whether an earlier publication may have sent a relation, or another one of its name, to a new member's topic.

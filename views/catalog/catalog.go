@@ -35,6 +35,7 @@ type Catalog struct {
 		layouts         map[log.TopicID][]Layout
 		gaps            map[log.TopicID]log.Position
 		topics          map[log.TopicID]topicPast
+		abandoned       map[AbandonedRows]bool
 	}
 }
 
@@ -64,6 +65,7 @@ func New(system ...*Relation) *Catalog {
 		s.put(r)
 	}
 	c.mu.system, c.mu.history, c.mu.topics = system, newHistory(), map[log.TopicID]topicPast{}
+	c.mu.abandoned = map[AbandonedRows]bool{}
 	c.current.Store(s)
 	return c
 }
@@ -135,6 +137,7 @@ func (c *Catalog) apply(old *Snapshot, r *Record, p log.Position) (*Snapshot, er
 	c.dateAccess(old, s, r, p)
 	c.noteRestatement(old, s, r, p)
 	c.noteTopicPast(s, r)
+	c.noteAbandoned(s, r)
 	if r.Prune != nil {
 		c.mu.history.prune(r.Prune)
 		return s, nil

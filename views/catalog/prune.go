@@ -28,6 +28,8 @@ type Prune struct {
 	Vacated []VacatedName `json:"vacated,omitempty"`
 	// SentTo is Catalog.SentTo, by the ids of the topics.
 	SentTo map[string][]Copy `json:"sent_to,omitempty"`
+	// Abandoned is Catalog.Abandoned.
+	Abandoned []AbandonedRows `json:"abandoned,omitempty"`
 }
 
 // VacatedName says when a name last stopped naming a relation.
@@ -43,7 +45,7 @@ func (c *Catalog) NewPrune(ids []delta.RelationID, until log.Position) *Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h, now := &c.mu.history, c.current.Load()
-	p := &Prune{IDs: ids, Until: maxPosition(until, h.pruned), Next: now.nextID, SentTo: c.listSent()}
+	p := &Prune{IDs: ids, Until: maxPosition(until, h.pruned), Next: now.nextID, SentTo: c.listSent(), Abandoned: c.listAbandoned()}
 	inUse := map[string]bool{}
 	for r := range now.byID.all() {
 		inUse[r.Name] = true
