@@ -41,3 +41,34 @@ func TestATableIsDroppedAfterItsKeysHaveChanged(t *testing.T) {
 		"ALTER TABLE t ALTER id TYPE bigint USING id + 100; DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	nodetest.Expect(t, c, "TABLE t", "1")
 }
+
+func TestATablesOwnTopicFollowsNewNames(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	const relabel = "ALTER TYPE @mood RENAME VALUE 'sad' TO 'blue'"
+	for i, test := range []struct{ key, migration, records string }{
+		{"id, v", "ALTER TABLE @ RENAME id TO k", "19"},
+		{"id, v", "ALTER TABLE @ ALTER m SET NOT NULL; UPDATE @ SET v = 0 WHERE v = 3; ALTER TABLE @ RENAME id TO k; ALTER TABLE @ RENAME k TO j", ""},
+		{"id, m", relabel, "19"},
+		{"id, m", "ALTER TABLE @ ALTER v TYPE bigint; DELETE FROM @ WHERE v = 4; " + relabel, ""},
+		{"id", relabel, "10"},
+		{"id", "UPDATE @ SET id = 9 WHERE v = 2; " + relabel + "; DELETE FROM @ WHERE v = 4", ""},
+		{"id", "SAVEPOINT s; " + relabel + "; ROLLBACK TO s", "7"},
+	} {
+		name := fmt.Sprint("t", i)
+		named := strings.NewReplacer("@", name).Replace
+		nodetest.Exec(t, c, named("CREATE TYPE @mood AS ENUM ('sad', 'glad'); CREATE TABLE @ (id int, m @mood, ms @mood[], v int, PRIMARY KEY ("+test.key+")) WITH (partitions = 3, keep_topic)"),
+			named("INSERT INTO @ SELECT i, m, ARRAY[m], i FROM generate_series(1, 6) i, CAST((ARRAY['sad', 'glad'])[1 + i % 2] AS @mood) m"),
+			named("CREATE MATERIALIZED VIEW @_view AS SELECT id, m::text FROM @"),
+			"BEGIN", named(test.migration), "COMMIT", named("DELETE FROM @ WHERE v = 1"), named("CREATE TABLE @_was (LIKE @ INCLUDING ALL); INSERT INTO @_was TABLE @"))
+		nodetest.Expect(t, c, named("SELECT count(*), (SELECT count(*) FROM @_view) - (SELECT count(*) FROM @) FROM @__rejected"), "0|0")
+		nodetest.Exec(t, c, named("DROP TABLE @ CASCADE"))
+		if got := nodetest.Text(t, c, differs(lastOfKeys(name, ""), name+"_was")); got != "" {
+			t.Errorf("after %s, a consumer differs in\n%s", test.migration, got)
+		}
+		if got := nodetest.Text(t, c, named("SELECT count(*) FROM @")); test.records != "" && got != test.records {
+			t.Errorf("after %s, the topic has %s records, want %s", test.migration, got, test.records)
+		}
+		nodetest.Exec(t, c, named("CREATE TABLE @ (LIKE @_was INCLUDING ALL)"))
+		nodetest.Expect(t, c, named("(TABLE @ EXCEPT TABLE @_was) UNION ALL (TABLE @_was EXCEPT TABLE @)"), "")
+	}
+}

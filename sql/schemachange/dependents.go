@@ -34,6 +34,9 @@ func (s *Changer) followed(ctx context.Context, replaces bool, statement func() 
 	if err := statement(); err != nil {
 		return err
 	}
+	if err := s.followNames(ctx, before, earlier); err != nil {
+		return err
+	}
 	records := s.records()
 	earlier = min(earlier, len(records)) // CREATE INDEX CONCURRENTLY commits.
 	if err := s.followViews(ctx, before, records[:earlier], records[earlier:], replaces); err != nil {

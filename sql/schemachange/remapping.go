@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -253,13 +252,7 @@ func (r *Records) listSent() []int {
 // renamesLabels reports whether the records of an earlier plan for the same relation have labels of enums that are now spelled otherwise.
 func (r *Records) renamesLabels(was *Records) bool {
 	return slices.ContainsFunc(was.listSent(), func(i int) bool {
-		if i >= len(r.Relation.Columns) {
-			return false
-		}
-		now, then := r.Relation.Columns[i].Type.AppendEnums(nil), was.Relation.Columns[i].Type.AppendEnums(nil)
-		return len(now) == len(then) && !slices.EqualFunc(now, then, func(a, b row.Type) bool {
-			return a.OID != b.OID || a.Enum() == nil || b.Enum() == nil || !a.Enum().Renames(b.Enum())
-		})
+		return i < len(r.Relation.Columns) && hasOtherLabels(r.Relation.Columns[i].Type, was.Relation.Columns[i].Type)
 	})
 }
 

@@ -404,7 +404,10 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.changer.RenewAppendOnly(ctx); err != nil {
 		return err
 	}
-	return s.changer.BeginMembers(ctx)
+	if err := s.changer.BeginMembers(ctx); err != nil {
+		return err
+	}
+	return s.changer.WriteRelabeled(ctx)
 }
 
 // append writes the transaction to the log.
