@@ -148,10 +148,10 @@ func (t *topics) catalog(batches []byte, at log.Position) error {
 func (t *Topic) internal() bool { return log.IsInternalTopic(t.Name) }
 
 // replayed reports whether a restore needs every record of the topic after its snapshot. A gap in the catalog has values of sequences,
-// without which a restored sequence would repeat itself. Only the server's own log compacts the catalog; in a Kafka cluster the
-// offsets of markers can pass for such a gap.
+// without which a restored sequence would repeat itself. Without the progress of its time, a publication would repeat changes. Only the
+// server's own log is checked for those two; in a Kafka cluster the offsets of markers can pass for such a gap.
 func (t *Topic) replayed(ownLog bool) bool {
-	return !t.internal() || ownLog && t.Name == log.CatalogTopic
+	return !t.internal() || ownLog && (t.Name == log.CatalogTopic || t.Name == catalog.ProgressTopic)
 }
 
 // ownLog reports whether the backup is of a log in the server's data directory.

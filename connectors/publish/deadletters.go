@@ -27,6 +27,11 @@ func (p *Publisher) SettleDeadLetters(ctx context.Context, pub *catalog.Publicat
 	if err != nil {
 		return 0, err
 	}
+	if !replay {
+		if err := p.acceptLostQueue(ctx, term, pub); err != nil {
+			return 0, err
+		}
+	}
 	queue, err := p.o.findDestination(pub, pub.Option("topic"))
 	if err != nil {
 		return 0, err

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -102,10 +103,15 @@ type job struct {
 
 // Open reads how far the publications have come. It starts nothing.
 func Open(o Options) (*Publisher, error) {
-	p := &Publisher{o: o}
-	p.ledger.log, p.ledger.mu.entries = o.Log, map[delta.RelationID]progress{}
+	p := newPublisher(o)
 	o.Shards.Serve(p.uploads())
 	return p, p.ledger.load(context.Background())
+}
+
+func newPublisher(o Options) *Publisher {
+	p := &Publisher{o: o}
+	p.ledger.log, p.ledger.mu.entries = o.Log, map[delta.RelationID]progress{}
+	return p
 }
 
 // Cuts returns, for each published relation (member), the Positions from which publications resume. Views that are recomputed from the log
@@ -207,7 +213,7 @@ func (p *Publisher) setJobs(jobs map[delta.RelationID]*job) {
 	p.mu.jobs = jobs
 }
 
-// sweep removes the progress and the endpoints of what was dropped.
+// sweep removes the progress and the properties of what was dropped.
 func (p *Publisher) sweep(ctx context.Context, term Term, snap *catalog.Snapshot) (err error) {
 	gone := map[delta.RelationID]*progress{}
 	for id := range p.ledger.all() {
@@ -220,7 +226,8 @@ func (p *Publisher) sweep(ctx context.Context, term Term, snap *catalog.Snapshot
 	}
 	stale := map[string][]byte{}
 	for name := range p.o.Log.Properties().Values {
-		if snap.StaleEndpoint(name) {
+		hasItsLoss := func(pub *catalog.Publication) bool { return lostQueueProperty(pub) == name }
+		if snap.StaleEndpoint(name) || strings.HasPrefix(name, lostQueuePrefix) && !slices.ContainsFunc(snap.Publications(), hasItsLoss) {
 			stale[name] = nil
 		}
 	}

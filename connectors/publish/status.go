@@ -97,7 +97,7 @@ func (p *Publisher) Unfit(ctx context.Context) (err error) {
 	return nil
 }
 
-// Alarms calls fn for each publication that fails or has dead letters. The reason is left out, because not every role may see it.
+// Alarms calls fn for each publication that fails, has dead letters or has lost its queue. The reason is left out, because not every role may see it.
 func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 	for _, pub := range p.o.Catalog.Current().Publications() {
 		st := p.Status(pub)
@@ -105,6 +105,10 @@ func (p *Publisher) Alarms(fn func(severity, message, hint string)) {
 			fn("warning", fmt.Sprintf("publication %q has lost a relation", pub.Name), "Its owner can see which in miracledb_publications, and adds another or drops the publication.")
 		} else if st.Error != "" {
 			fn("warning", fmt.Sprintf("publication %q is failing", pub.Name), "Its owner can see the reason in miracledb_publications.")
+		}
+		if p.hasLostQueue(pub) {
+			fn("warning", fmt.Sprintf("the webhook of publication %q has not got the changes that were queued at the restored time", pub.Name),
+				"Its owner sets another topic to send all rows again, and calls discard_dead_letters to end this alarm.")
 		}
 		if st.Unsettled > 0 && pub.Endpoint != "" {
 			fn("warning", fmt.Sprintf("publication %q has %d dead letters", pub.Name, st.Unsettled), "Its owner calls replay_dead_letters or discard_dead_letters.")

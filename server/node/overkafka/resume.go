@@ -2,7 +2,9 @@ package overkafka
 
 import (
 	"context"
+	"maps"
 
+	"github.com/miracledb/miracledb/connectors/publish"
 	"github.com/miracledb/miracledb/features/zk/merkle"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
@@ -59,6 +61,16 @@ func (k *kafkaShard) fork(ctx context.Context, replay Replay) (fork datadir.Orig
 	if err != nil {
 		return fork, err
 	}
+	lost, err := publish.FindLostQueues(ctx, replay.Log, replay.Catalog.Current())
+	if err != nil {
+		return fork, err
+	}
+	begun := func(topic log.TopicID, firsts map[int32]int64) map[string][]byte {
+		properties := map[string][]byte{}
+		maps.Copy(properties, trees.Properties(topic, firsts))
+		maps.Copy(properties, lost[topic])
+		return properties
+	}
 	options, err := k.logOptions()
 	if err != nil {
 		return fork, err
@@ -69,6 +81,6 @@ func (k *kafkaShard) fork(ctx context.Context, replay Replay) (fork datadir.Orig
 	}
 	source := k.Dir.Meta.Source
 	err = external.Fork(ctx, options, external.Restored{Log: replay.Log, Database: source.Database(), Commits: source.Commits, Ends: source.Ends,
-		Copied: []string{log.SchemasTopic, catalog.ProgressTopic}, Begun: trees.Properties})
+		Copied: []string{log.SchemasTopic, catalog.ProgressTopic}, Begun: begun})
 	return fork, err
 }
