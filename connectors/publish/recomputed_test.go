@@ -3,10 +3,12 @@ package publish_test
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 const keyedEvents = `CREATE TABLE e (k int, id int, at timestamptz) WITH (append_only, key = 'k', event_time = 'at', watermark = '0 seconds');
@@ -54,4 +56,20 @@ func TestARepairTakesRowsBackOrIsRefused(t *testing.T) {
 	nodetest.Exec(t, c, "DROP PUBLICATION keyless", "SELECT repair_relation('v')")
 	nodetest.Expect(t, c, "SELECT count(*) FROM v", "6")
 	check()
+}
+
+// A restored server repeats an erasure as it starts, and no publication may keep it from that.
+func TestARepeatedErasureTakesRowsBackOrIsAnAlarm(t *testing.T) {
+	s := nodetest.Start(t)
+	c, repo := s.Connect(t), fixture.NewRepo(t)
+	nodetest.Exec(t, c, keyedEvents)
+	publishThrice(t, s, c)
+	fixture.BackUp(t, s, repo)
+	before := time.Now()
+	nodetest.Exec(t, c, "SELECT erase_key('e', 1)")
+	fixture.BackUp(t, s, repo)
+	c = nodetest.StartOn(t, fixture.MustRestore(t, repo, before)).Connect(t)
+	nodetest.Expect(t, c, "SELECT count(*) FROM v", "6")
+	nodetest.Eventually(t, c, differs(lastOfKeys("whole", ""), "v"), "")
+	nodetest.Expect(t, c, "SELECT name FROM miracledb_publications WHERE state = 'failing'", "cut")
 }
