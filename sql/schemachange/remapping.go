@@ -8,7 +8,6 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
-	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -200,6 +199,9 @@ func (d *definer) keepsRecords(m *catalog.Member, before *catalog.Snapshot) erro
 	if is == nil || !is.Source.OnlyAdds() || d.takesBack(is) || !is.renamesLabels(was) && !isComputedAgain(before, d.s.snapshot(), is.Source) {
 		return nil
 	}
+	if m.Topic != "" && slices.Contains(d.s.repaired, is.Source.ID) && !is.renamesLabels(was) {
+		return nil
+	}
 	if is.Source.AppendOnly {
 		return d.keepsSent(is.Source)
 	}
@@ -227,7 +229,8 @@ func (d *definer) replaceOutdated() error {
 		case is.Retracts():
 			return is.renamesLabels(was) || is.changesFields(was)
 		}
-		return is.Source.AppendOnly && d.takesBack(is) && (is.renamesLabels(was) || isComputedAgain(committed, snap, is.Source))
+		isCorrected := d.takesBack(is) || slices.Contains(d.s.repaired, is.Source.ID)
+		return is.Source.AppendOnly && isCorrected && (is.renamesLabels(was) || isComputedAgain(committed, snap, is.Source))
 	}
 	for _, m := range snap.Members(isOutdated) {
 		source, _ := snap.ByID(m.Relation)
@@ -249,13 +252,7 @@ func (r *Records) listSent() []int {
 // renamesLabels reports whether the records of an earlier plan for the same relation have labels of enums that are now spelled otherwise.
 func (r *Records) renamesLabels(was *Records) bool {
 	return slices.ContainsFunc(was.listSent(), func(i int) bool {
-		if i >= len(r.Relation.Columns) {
-			return false
-		}
-		now, then := r.Relation.Columns[i].Type.AppendEnums(nil), was.Relation.Columns[i].Type.AppendEnums(nil)
-		return len(now) == len(then) && !slices.EqualFunc(now, then, func(a, b row.Type) bool {
-			return a.OID != b.OID || a.Enum() == nil || b.Enum() == nil || !a.Enum().Renames(b.Enum())
-		})
+		return i < len(r.Relation.Columns) && hasOtherLabels(r.Relation.Columns[i].Type, was.Relation.Columns[i].Type)
 	})
 }
 
