@@ -28,7 +28,8 @@ func (n *Need) Raise(other Need) {
 
 // functionLevels has the level that introduced each function and operator that the previous release lacks. No older member can be in the
 // cluster. A test fails for a new one that is missing here.
-var functionLevels = map[string]int{"remove_events": log.LevelExact, "reprocess": log.LevelExact}
+var functionLevels = map[string]int{"remove_events": log.LevelExact, "reprocess": log.LevelExact, "pg_create_logical_replication_slot": log.LevelExact,
+	"pg_drop_replication_slot": log.LevelExact, "pg_get_publication_tables": log.LevelExact}
 
 // typeLevels is the same for types. A new overload of an earlier function has an argument of such a type.
 var typeLevels = map[row.OID]int{}

@@ -21,7 +21,7 @@ func isComputed(f *Func) bool {
 }
 
 var ofServer = words(`current_setting current_schemas to_regclass to_regtype to_regproc to_regnamespace to_regrole format_type row_security_active
-	pg_is_other_temp_schema aclexplode pg_column_size pg_typeof to_regprocedure pg_describe_object oidvectortypes
+	pg_is_other_temp_schema aclexplode pg_get_publication_tables pg_column_size pg_typeof to_regprocedure pg_describe_object oidvectortypes
 	json_populate_record jsonb_populate_record json_populate_recordset jsonb_populate_recordset`)
 
 // fromLibrary are the functions whose last digit depends on the mathematical library.

@@ -32,4 +32,5 @@ var families = [][]def{
 	xid8Funcs,
 	pathFuncs,
 	restatingFuncs,
+	slotFuncs,
 }

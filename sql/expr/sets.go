@@ -149,7 +149,14 @@ func optionRows(_ *Ctx, args []row.Value) ([]row.Row, error) {
 	return out, nil
 }
 
+// createSlot returns a set of one row, because only a set has named columns.
 var createSlot = setFunc{columns: "slot_name name, lsn pg_lsn", set: describedRows("pg_create_logical_replication_slot")}
+
+var slotFuncs = []def{
+	{"pg_create_logical_replication_slot(name,name) record", volatile | defaulted, createSlot},
+	{"pg_create_logical_replication_slot(name,name,bool) record", volatile | defaulted, createSlot},
+	{"pg_create_logical_replication_slot(name,name,bool,bool) record", volatile, createSlot},
+}
 
 // series holds the set-returning functions that belong to no other family (PostgreSQL 9.25).
 var series = []def{
@@ -166,9 +173,6 @@ var series = []def{
 	{"aclexplode(aclitem[]) record", stable, setFunc{columns: "grantor oid, grantee oid, privilege_type text, is_grantable bool", set: describedRows("aclexplode")}},
 	{"pg_partition_ancestors(regclass) regclass", volatile, setFunc{columns: "relid regclass", set: describedRows("pg_partition_ancestors")}},
 	{"pg_get_publication_tables(text) record", stable, setFunc{columns: "relid oid, attrs int2vector, qual pg_node_tree", set: describedRows("pg_get_publication_tables")}},
-	{"pg_create_logical_replication_slot(name,name) record", volatile, createSlot},
-	{"pg_create_logical_replication_slot(name,name,bool) record", volatile, createSlot},
-	{"pg_create_logical_replication_slot(name,name,bool,bool) record", volatile, createSlot},
 	{"pg_timezone_abbrevs() record", stable, setFunc{columns: "abbrev text, utc_offset interval, is_dst bool", set: describedRows("pg_timezone_abbrevs")}},
 	{"pg_listening_channels() text", stable, setFunc{set: describedRows("pg_listening_channels")}},
 	{"pg_show_all_settings() record", stable, setFunc{columns: "name text, setting text, unit text, category text, short_desc text, extra_desc text, context text, " +

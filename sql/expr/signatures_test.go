@@ -115,7 +115,7 @@ func TestSignatures(t *testing.T) {
 					t.Errorf("%s: volatility %d, PostgreSQL has %d", family[i].sig, f.Volat, want)
 				}
 			}
-			if (f.Kind == SetFunc) != p.retset {
+			if (f.Kind == SetFunc) != p.retset && f.Name != "pg_create_logical_replication_slot" { // see createSlot
 				t.Errorf("%s: proretset is %v in PostgreSQL", family[i].sig, p.retset)
 			}
 		}
