@@ -156,7 +156,8 @@ var functionRules = func() map[string]string {
 		pg_timezone_abbrevs regexp_matches regexp_split_to_table pg_timezone_names pg_listening_channels jsonb_each jsonb_array_elements
 		pg_partition_ancestors jsonb_array_elements_text jsonb_object_keys jsonb_each_text json_array_elements json_object_keys json_each json_each_text
 		json_array_elements_text string_to_table _pg_expandarray dicom_frames ner sentiment format_date
-		uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4 gen_random_bytes jsonb_populate_recordset jsonb_path_query jsonb_path_query_tz undo_transaction expect_no_events`) {
+		uuid_generate_v1 uuid_generate_v1mc uuid_generate_v4 gen_random_bytes jsonb_populate_recordset jsonb_path_query jsonb_path_query_tz undo_transaction expect_no_events
+		pg_get_publication_tables`) {
 		rules[name] = ""
 	}
 	for name := range refusedFunctions {

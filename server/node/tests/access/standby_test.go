@@ -98,7 +98,8 @@ var followerStatements = []string{"TABLE vault.live", "SELECT count(*) FROM vaul
 
 func needsLeader(call string) bool {
 	return slices.ContainsFunc([]string{"nextval", "setval", "pg_notify", "txid_current(", "pg_current_xact_id(", "advisory_lock", "advisory_xact_lock", "log_root()", "log_consistency(",
-		"resync_table", "verify_subscription", "create_restore_point", "repair_relation", "erase_key", "remove_events", "reprocess", "undo_table", "undo_tables", "undo_transaction"},
+		"resync_table", "verify_subscription", "create_restore_point", "repair_relation", "erase_key", "remove_events", "reprocess", "undo_table", "undo_tables", "undo_transaction",
+		"_replication_slot("},
 		func(name string) bool { return strings.Contains(call, name) })
 }
 
