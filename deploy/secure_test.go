@@ -302,9 +302,10 @@ func (s *site) metricsFitRules() {
 	if got := s.ask("GET", s.url()+"/metrics", "", basic("watcher", "x")); !strings.HasPrefix(got, "200") || strings.Contains(got, `publication="p"`) {
 		t.Errorf("a role that does not monitor the server gets %.200s", got)
 	}
+	needsPostgres := map[string]bool{"miracledb_subscription_state": true, "miracledb_subscription_differing_tables": true, "miracledb_subscription_retained_bytes": true}
 	rules, dashboard := contentOf(t, "alerts.yaml"), contentOf(t, "grafana.json")
 	for _, name := range regexp.MustCompile(`\b(miracledb|process|kafka_server|kafka_log)_\w+`).FindAllString(rules+dashboard, -1) {
-		if !regexp.MustCompile(`(?m)^`+name+`[ {]`).MatchString(metrics) && name != "miracledb_subscription_state" { // that one needs a PostgreSQL
+		if !regexp.MustCompile(`(?m)^`+name+`[ {]`).MatchString(metrics) && !needsPostgres[name] {
 			t.Errorf("the server has no metric %s", name)
 		}
 	}

@@ -165,7 +165,8 @@ func (e *encoder) changeByKey(out *output, before, after []byte) error {
 	if err := e.start(tag, out); err != nil {
 		return err
 	}
-	if e.message = appendOID(e.message, out); tag == 'D' {
+	e.message = appendOID(e.message, out)
+	if tag == 'D' {
 		e.message = append(append(e.message, 'K'), before...)
 	} else {
 		e.message = append(append(e.message, 'N'), after...)

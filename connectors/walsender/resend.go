@@ -83,7 +83,8 @@ func (r *round) chooseResend(ctx context.Context, out *output) error {
 			r.compared = append(r.compared, comparison{out, rows})
 			return nil
 		}
-		if rows.Close(); !errs.Is(err, errs.NotFound) {
+		rows.Close()
+		if !errs.Is(err, errs.NotFound) {
 			return err
 		}
 	}
@@ -153,7 +154,8 @@ func (r *round) eachRow(ctx context.Context, v *version.Version, rel *catalog.Re
 		if c.Op != feed.Snapshot {
 			return errEndOfRows
 		}
-		if n++; n%tendRows == 0 {
+		n++
+		if n%tendRows == 0 {
 			if err := r.tend(ctx); err != nil {
 				return err
 			}

@@ -35,6 +35,7 @@ var asksForTheMode = map[string]string{
 	"sql/route/past.go":               "over Kafka, a node that catches up has no state of its views between long ticks",
 	"sql/schemachange":                "a topic in a Kafka cluster may exist already, or belong to another program",
 	"sql/session/catchup.go":          "producers write to a Kafka cluster past the sequencer, so statements first wait for their records",
+	"sql/session/walsender.go":        "an LSN is a Position in one log, and each shard has a log of its own",
 	"sql/txn":                         "a Kafka cluster orders a commit only after it has taken the records",
 	"views/version/reach.go":          "a client's Position may come from a member that is ahead",
 }
