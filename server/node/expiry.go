@@ -28,12 +28,12 @@ func (n *Node) expireFailures(ctx context.Context, t *term) error {
 // pruneCatalog runs on the leader. It appends the records (prunes) that let the catalog's topic give up dropped definitions.
 func (n *Node) pruneCatalog(ctx context.Context, t *term) error {
 	return expiry.PruneCatalog(ctx, expiry.PruneOptions{Log: n.Log, Writer: t.Log, Catalog: n.Catalog, Runner: n.Runner,
-		Clock: clock.OrSystem(n.config.Log.Clock), Logger: n.slog, History: n.config.History, MayWrite: n.mayPrune})
+		Clock: clock.OrSystem(n.config.Log.Clock), Logger: n.slog, History: n.config.History, MayWrite: n.mayAppendUnasked})
 }
 
-// mayPrune reports whether the records of dropped objects may be pruned from the catalog's topic now. It may not while the archive fails or
-// another server has taken it over, because a restore would mistake the prune's record for a client's write to a superseded server.
-func (n *Node) mayPrune() bool {
+// mayAppendUnasked reports whether the node may append records that no client has asked for. It may not while the archive fails or another
+// server has taken it over, because a restore would mistake such a record for a client's write to a superseded server.
+func (n *Node) mayAppendUnasked() bool {
 	a := n.archiver()
 	if a == nil {
 		return true

@@ -81,6 +81,7 @@ type Node struct {
 	Bus        *bus.Bus
 	slots      *walsender.Slots
 	holders    views.Holders
+	cascaded   cascadedTables
 	purger     *purge.Purger
 	backups    backupState
 	archive    archiveState
@@ -175,6 +176,7 @@ func newNode(c Config, l *slog.Logger, dir *datadir.Dir) *Node {
 		dir:        dir,
 		recovered:  make(chan struct{}),
 		ready:      make(chan struct{}),
+		cascaded:   cascadedTables{added: make(chan struct{}, 1)},
 		failed:     make(chan error, 8),
 		auditQueue: make(chan pendingAudit, maxPendingAudits),
 		metrics:    newMetrics(),

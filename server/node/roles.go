@@ -358,6 +358,7 @@ func (n *Node) serveClients(t *term, parts *tasks.Group) error {
 		}))
 		parts.Run("exchange", func(ctx context.Context) error { return n.runExchange(ctx, t) })
 		parts.Run("expiry of failures", func(ctx context.Context) error { return n.expireFailures(ctx, t) })
+		parts.Run("records of cascades", func(ctx context.Context) error { return n.reportCascades(ctx, t) })
 		parts.Run("pruning of the catalog", func(ctx context.Context) error { return n.pruneCatalog(ctx, t) })
 		parts.Run("archive", n.unlessPaused(n.runArchive))
 		parts.Run("subscriptions", n.unlessPaused(t.subscriber.Run))

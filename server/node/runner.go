@@ -59,6 +59,7 @@ func (n *Node) runnerOptions() runner.Options {
 		Applied:  func(p log.Position) { n.term().Sequencer.Applied(p) },
 		Defined:  n.onDefinitionChanged,
 		Rejected: n.noteRejected,
+		Cascaded: n.cascaded.add,
 		Broken:   n.onViewStopped,
 		Delayed:  n.logDelay,
 		Damaged:  n.disk.noteCheckpointDamage,

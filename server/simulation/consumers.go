@@ -3,8 +3,10 @@ package simulation
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,16 +21,18 @@ type consumer struct {
 	rows map[string]row
 	// open has the batches of each producer's transaction. They take effect at its marker.
 	open map[int64][]record.Batch
+	// rejected are the offsets of the records to skip, in a topic with one partition.
+	rejected []string
 }
 
 // consume returns the rows of a topic. It fails with kerr.OffsetOutOfRange if the topic has lost its beginning.
-func (c client) consume(s *server, topic string, partitions int) ([]row, error) {
+func (c client) consume(s *server, topic string, partitions int, rejected ...string) ([]row, error) {
 	p, err := c.openProducer(s)
 	if err != nil {
 		return nil, err
 	}
 	defer p.close()
-	sum := &consumer{rows: map[string]row{}}
+	sum := &consumer{rows: map[string]row{}, rejected: rejected}
 	for index := range partitions {
 		if err := sum.readPartition(p, partition{topic, index}); err != nil {
 			return nil, err
@@ -99,6 +103,9 @@ func (c *consumer) apply(batches ...record.Batch) error {
 }
 
 func (c *consumer) applyRecord(_ int32, one record.Record) error {
+	if slices.Contains(c.rejected, strconv.FormatInt(one.Offset, 10)) {
+		return nil
+	}
 	if one.Value == nil {
 		delete(c.rows, strings.Trim(string(one.Key), `{"id:}`)) // A key is a number, or an object with that number.
 		return nil
@@ -128,7 +135,32 @@ func (r *run) checkTopics(at *server, worlds []*world) error {
 			return violation("consumers get the committed records", "%s: %v", topic, err)
 		}
 	}
+	if err := eventually(func() error { return r.compareItems(at) }); err != nil {
+		return violation("a table's topic has its cascades", "%v", err)
+	}
 	return nil
+}
+
+// compareItems compares the keys that a consumer of the topic of items has with the table's.
+func (r *run) compareItems(at *server) error {
+	found, err := r.client.rows(at, `SELECT (SELECT coalesce(string_agg(id::text, ' ' ORDER BY id::text), '') FROM items) AS ids,
+		(SELECT coalesce(string_agg(_offset::text, ' '), '') FROM items__rejected) AS rejected`)
+	if err != nil {
+		return err
+	}
+	consumed, err := r.client.consume(at, "items", 1, strings.Fields(found[0]["rejected"])...)
+	if errors.Is(err, kerr.OffsetOutOfRange) && r.mayHaveLostRecords() {
+		return nil
+	}
+	var ids []string
+	for _, item := range consumed {
+		ids = append(ids, item["id"])
+	}
+	slices.Sort(ids)
+	if got := strings.Join(ids, " "); err == nil && got != found[0]["ids"] {
+		return fmt.Errorf("the topic has the items %q, and the table %q", got, found[0]["ids"])
+	}
+	return err
 }
 
 // mayHaveLostRecords reports whether a retention may have removed the beginning of a topic.

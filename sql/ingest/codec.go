@@ -104,6 +104,8 @@ type Decoded struct {
 	Incomplete bool
 	// Retried are the records that are copies of rejected records (see Retry).
 	Retried []Retried
+	// Reports are those of the records that SQL has written for cascades (see CascadeRecord).
+	Reports []Report
 	// Keys is what the records show about the key_format of a table that has yet to settle on one.
 	Keys KeyEvidence
 	// provisional is set when a schema that is registered later could change what a record means.

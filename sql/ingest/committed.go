@@ -107,6 +107,8 @@ func (c *Committed) Decode(batches []byte, at Place) (*Decoded, error) {
 			ch := c.newChange(r, borrowed)
 			ch.Index = index
 			d.Changes = append(d.Changes, ch)
+		} else if report, ok := reportOf(&r); ok {
+			d.Reports = append(d.Reports, report)
 		}
 		return err
 	})
@@ -117,7 +119,7 @@ func (c *Committed) Change(r record.Record) (_ RecordChange, reason string) {
 	if isPublished(&r) {
 		return RecordChange{}, reasonPublished
 	}
-	if isRetired(&r) {
+	if isForConsumers(&r) {
 		return RecordChange{}, ""
 	}
 	borrowed, reason := c.decodeRow(r, Place{})
@@ -163,7 +165,7 @@ const reasonPublished = "the record is a publication's"
 
 // decode is decodeRow for any record of SQL's transaction. The row is nil if the record has no effect.
 func (c *Committed) decode(r record.Record, at Place) (_ row.Row, reason string, _ error) {
-	if isRetired(&r) {
+	if isForConsumers(&r) {
 		return nil, "", nil
 	}
 	if !isPublished(&r) {

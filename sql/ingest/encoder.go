@@ -234,20 +234,30 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	if rel.Events != nil && r == nil {
 		return e.eraseEvent(old)
 	}
-	var recordKey, value []byte
-	var headers []record.Header
+	p, recordKey, value, headers, err := e.compose(old, r)
+	if err != nil {
+		return 0, err
+	}
+	if s.metadata != nil {
+		return e.addWithMetadata(r, p, recordKey, value, headers)
+	}
+	return e.addRow(e.now, p, recordKey, value, headers)
+}
+
+// compose returns the parts of the record of a change, by e.layout. They are valid until the next call.
+func (e *Encoder) compose(old, r row.Row) (p log.Partition, recordKey, value []byte, headers []record.Header, err error) {
+	s, rel := e.layout, e.layout.rel
 	src := r
 	if src == nil {
 		src = old
 	}
 	if rel.Keyed() {
 		if recordKey, err = appendKey(e.key[:0], s.schema, s.keyFormat, src); err != nil {
-			return 0, err
+			return p, nil, nil, nil, err
 		}
 		e.key = recordKey
 	}
-	p := log.Partition{Topic: rel.Topic}
-	p.Index = PartitionBy(s.partitioner, recordKey, e.partitionCount)
+	p = log.Partition{Topic: rel.Topic, Index: PartitionBy(s.partitioner, recordKey, e.partitionCount)}
 	if s.shardKey >= 0 && r != nil {
 		e.key = AppendShardKey(e.key[:0], s.schema.Columns[s.shardKey].Type, r[s.shardKey])
 		recordKey, p.Index = e.key, PartitionBy(rel.Partitioner, e.key, s.shardPartitions)
@@ -271,10 +281,7 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 	} else {
 		headers = withTextKey(withValues(nil, s.headerKeyColumns, old), recordKey)
 	}
-	if s.metadata != nil {
-		return e.addWithMetadata(r, p, recordKey, value, headers)
-	}
-	return e.addRow(e.now, p, recordKey, value, headers)
+	return p, recordKey, value, headers, nil
 }
 
 // Finish returns the batches and their typed rows. The Encoder must not be used afterwards.

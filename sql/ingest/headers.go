@@ -24,6 +24,8 @@ const (
 	retiredHeader = "miracledb.retired"
 	// replicatedHeader marks the first record of a batch that a subscription has written.
 	replicatedHeader = "miracledb.replicated"
+	// cascadedHeader marks the record that reports a cascade: see CascadeRecord.
+	cascadedHeader = "miracledb.cascaded"
 	// publishedHeader marks a record that a publication has added to SQL's transaction. It is no row yet, and is read as a producer's record.
 	publishedHeader = "miracledb.published"
 )

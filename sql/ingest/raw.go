@@ -30,7 +30,7 @@ const (
 	rawTimestamp
 )
 
-// RawRecord makes a row of RawRecords from copies of its arguments. The topic must not be a table's.
+// RawRecord makes a row of RawRecords from copies of its arguments. In a table's topic the record must change no row.
 func RawRecord(p log.Partition, timestamp int64, key, value []byte, headers []record.Header) row.Row {
 	var list []row.Value
 	for _, h := range headers {

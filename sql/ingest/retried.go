@@ -59,7 +59,7 @@ func (c *Codec) Retried() []Retried { return c.retried }
 // findRowKey decodes a record under the current definition. It returns the key of the table row that the record changes, or nil if that is
 // unknown, and whether the record passes the relation's own rules. The relation must have the current mapping.
 func (c *Codec) findRowKey(r record.Record, partition int32) (key []byte, passes bool, err error) {
-	if isRetired(&r) {
+	if isForConsumers(&r) {
 		return nil, false, nil
 	}
 	m, at := c.decoder, Place{Topic: c.Relation.Topic, Partition: partition}

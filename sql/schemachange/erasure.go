@@ -41,6 +41,9 @@ func (s *Changer) RecordErasure(ctx context.Context, rel *catalog.Relation, e *c
 	if err != nil {
 		return err
 	}
+	if err := d.reportCascades(rel); err != nil { // A later tombstone would have the key.
+		return err
+	}
 	snap := s.snapshot()
 	isErased := func(r *catalog.Relation) bool { return r.ID == rel.ID || r.Of == rel.ID }
 	kept := map[delta.RelationID]string{} // for each derived relation, why it is not computed again, or ""

@@ -102,6 +102,9 @@ func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) erro
 	if s.session.Tx().Changed(rel.ID) {
 		return errs.SQL(codes.ObjectInUse, "cannot drop table %s and keep its topic: this transaction has changed its rows", rel.Name).WithHint("Commit first.")
 	}
+	if err := d.reportCascades(rel); err != nil {
+		return err
+	}
 	if err := d.add(r); err != nil {
 		return err
 	}

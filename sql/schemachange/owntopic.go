@@ -34,18 +34,13 @@ func changesRecordKeys(st *plan.Alter, old, next *catalog.Relation) bool {
 func (d *definer) retireKeys(st *plan.Alter, old, next *catalog.Relation) (some bool, _ error) {
 	s, tx := d.s, d.s.session.Tx()
 	committed, exists := s.db.o.Catalog.Current().ByID(s.committedID(old))
-	all, isUntouched := changesRecordKeys(st, old, next), tx.OnlyRewrote(old.ID) || s.isCommitted(old) && !tx.Changed(old.ID)
 	// A member of an earlier release would take the tombstones for deletes.
-	if !exists || !hasRecords(old) || old.Kind != catalog.Table || !all && isUntouched || log.LevelOf(s.db.o.Log) < log.LevelExact {
+	if !exists || !hasRecords(old) || old.Kind != catalog.Table || log.LevelOf(s.db.o.Log) < log.LevelExact {
 		return false, nil
 	}
 	topic, _ := s.db.o.Log.TopicByID(committed.Topic)
 	now := s.db.o.Clock.Now().UnixMilli()
-	err := s.session.Writes().EachCommitted(d.ctx, committed, func(key []byte, r row.Row) error {
-		own, isChanged := tx.Own(old.ID, key)
-		if isThere := own != nil || !isChanged && old.ID == committed.ID && !tx.Truncated(old.ID); isThere && !all {
-			return nil
-		}
+	retire := func(_ []byte, r row.Row) error {
 		tombstone, err := ingest.RetiredKey(committed, r, topic.Partitions, now)
 		if err != nil {
 			return err
@@ -55,8 +50,28 @@ func (d *definer) retireKeys(st *plan.Alter, old, next *catalog.Relation) (some 
 			return err
 		}
 		return s.fits()
+	}
+	all, isUntouched := changesRecordKeys(st, old, next), tx.OnlyRewrote(old.ID) || s.isCommitted(old) && !tx.Changed(old.ID)
+	if err := s.db.o.Sequencer.EachUnreported(d.ctx, committed, nil, retire); err != nil || !all && isUntouched {
+		return some, err
+	}
+	err := s.session.Writes().EachCommitted(d.ctx, committed, func(key []byte, r row.Row) error {
+		own, isChanged := tx.Own(old.ID, key)
+		if isThere := own != nil || !isChanged && old.ID == committed.ID && !tx.Truncated(old.ID); isThere && !all {
+			return nil
+		}
+		return retire(key, r)
 	})
 	return some, err
+}
+
+// reportCascades writes the records that a table's topic still lacks, where they must not come after the commit.
+func (d *definer) reportCascades(rel *catalog.Relation) error {
+	committed, exists := d.s.db.o.Catalog.Current().ByID(rel.ID)
+	if !exists || committed.Kind != catalog.Table {
+		return nil
+	}
+	return d.s.session.Tx().ReportCascades(d.ctx, committed, d.s.db.o.Clock.Now(), d.s.session.LockTimeout())
 }
 
 // listFormerNames returns the earlier names of a relation's columns by their present names, for the raw relation of its topic.

@@ -14,8 +14,8 @@ import (
 
 // This file carries out the actions of foreign keys (CASCADE, SET NULL, SET DEFAULT) when a record from a Kafka producer, as opposed to SQL,
 // deletes a referenced row or changes a referenced unique value. Each resulting change of a row is called an effect. All effects are computed
-// and checked before any is written, so the record is applied either with all of its effects or not at all. The effects are not written to the
-// log, because a replay of the log computes the same effects again.
+// and checked before any is written, so the record is applied either with all of its effects or not at all. A replay computes the same effects
+// again, so the records that report them later (unreported.go) change no row.
 
 // effects are the changes that a producer's change of one row causes through foreign keys, beginning with that change itself.
 type effects struct {
@@ -65,7 +65,7 @@ func (a *Applier) applyReferentialActions(c *ingest.RecordChange) (*violation, e
 	if err != nil {
 		return nil, err
 	}
-	return nil, e.eachCaused(func(f *effect) error { return a.writeRow(&f.RecordChange) })
+	return nil, e.eachCaused(a.writeEffect)
 }
 
 // find computes all changes that the producer's change causes through foreign keys, and checks the resulting rows against their constraints.

@@ -82,6 +82,9 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 	}
 	if after == nil && before.Kind == catalog.Table {
 		delete(a.streamChanges, before.ID)
+		if err := a.batch.DropIndex(before.ID); err != nil { // See unreported.go.
+			return err
+		}
 		return a.batch.Retire(before.ID)
 	}
 	return nil

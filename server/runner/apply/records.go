@@ -253,7 +253,10 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 	if err := a.reject(snap, rel, b.Partition.Index, d.Faults); err != nil {
 		return err
 	}
-	return a.applyRowChanges(d.Changes, b)
+	if err := a.applyRowChanges(d.Changes, b); err != nil {
+		return err
+	}
+	return a.removeReported(rel, d.Reports)
 }
 
 // applyRowChanges applies row changes to a table, and checks those of producers against the constraints. b is the record batch that they come

@@ -70,6 +70,8 @@ type Options struct {
 	// hasPast says that the view may have rows that cannot be computed from its current inputs.
 	Rejected func(rel *catalog.Relation, records int)
 	Broken   func(view *catalog.Relation, hasPast bool, cause error)
+	// Cascaded, unless it is nil, is called before the applier commits a row that the topic of its table lacks.
+	Cascaded func(table delta.RelationID)
 	// Damaged, unless it is nil, is called when a view finds damage in its checkpoint or in its state on disk.
 	Damaged func(err error)
 	// Delayed is called when an operation fails for lack of file descriptors or disk space, and will be retried.
