@@ -15,7 +15,7 @@ const module = "github.com/miracledb/miracledb/"
 // tree's root, and packages left of it. "tree/..." stands for a package and all below it.
 var rows = [][]string{
 	{"internal/errs", "internal/varint", "internal/unicode15", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/workers", "internal/iolock", "internal/ports", "internal/vfs", "internal/appender", "internal/lsm", "internal/spill", "internal/malloc", "internal/certs", "internal/peers", "internal/testenv/...", "internal/tidy"},
-	{"internal/schema", "internal/row", "internal/row/...", "internal/delta"},
+	{"internal/arrays", "internal/schema", "internal/row", "internal/row/...", "internal/delta"},
 	{"log", "log/record", "log/topics", "log/admission", "log/aborted", "log/segment", "log/journal", "log/raft", "log/commits", "log/keys", "log/broker", "log/broker/brokertest", "log/external", "log/logtest", "log/anomaly", "log/group", "log/share", "log/access", "log/schemas", "log/kafka", "log/kafka/ecosystem"},
 	{"processors", "processors/state", "processors/op", "processors/circuit", "processors/schedule"},
 	{"views", "views/catalog", "views/rows", "views/heap", "views/columnar", "views/version", "views/viewstest"},

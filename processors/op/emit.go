@@ -5,6 +5,7 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 
+	"github.com/miracledb/miracledb/internal/arrays"
 	"github.com/miracledb/miracledb/processors"
 )
 
@@ -167,7 +168,7 @@ func (a *Aggregate) buildOutput(old, present []uint32, changed []int32, cols []a
 	})
 	for i, col := range cols {
 		now := Take(col, changed)
-		both, err := Concatenate([]arrow.Array{olds[i], now})
+		both, err := arrays.Concatenate([]arrow.Array{olds[i], now})
 		if err != nil { // only for differing types
 			panic(err)
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 
+	"github.com/miracledb/miracledb/internal/arrays"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/processors"
 )
@@ -163,7 +164,7 @@ func concat(all []processors.Batch) (processors.Batch, error) {
 		for i, b := range bs {
 			parts[i] = b.Rows.Column(c)
 		}
-		col, err := Concatenate(parts)
+		col, err := arrays.Concatenate(parts)
 		if err != nil {
 			return processors.Batch{}, err
 		}

@@ -6,8 +6,8 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
-	"github.com/apache/arrow/go/v17/arrow/memory"
 
+	"github.com/miracledb/miracledb/internal/arrays"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/ingest"
 )
@@ -53,7 +53,7 @@ func (x *records) decodeAll(ctx context.Context, events arrow.Record) ([]arrow.A
 	columns := make([]arrow.Array, len(runs))
 	for n := range runs {
 		var err error
-		if columns[n], err = array.Concatenate(runs[n], memory.DefaultAllocator); err != nil {
+		if columns[n], err = arrays.Concatenate(runs[n]); err != nil {
 			return nil, err
 		}
 	}

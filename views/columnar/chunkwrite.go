@@ -1,7 +1,6 @@
 package columnar
 
 import (
-	"bytes"
 	"cmp"
 	"hash/crc32"
 	"math/bits"
@@ -37,7 +36,7 @@ type columnWriter struct {
 	waiting []arrow.Array
 	// pages and meta are the pages and the metadata of the column chunk that was encoded last. segmentWriter fills in the file offsets in
 	// meta when it writes the pages.
-	pages []*bytes.Buffer
+	pages []*encodedPage
 	meta  format.ColumnMetaData
 }
 
@@ -58,14 +57,30 @@ type chunkEncoder struct {
 	numbers                  []int32
 	dictionary               dictionary
 
-	converted           valueList
+	converted valueList
+	// The values of a page are encoded as the bytes of encoded, followed by those of plain if isVerbatim is set.
 	encoded, compressed []byte
+	isVerbatim          bool
+	lengths             []int32
 }
 
 var chunkEncoders = objectPool[chunkEncoder]{create: func() *chunkEncoder { return new(chunkEncoder) }}
 
-// pageBuffers keeps the buffers of pages that have been written to a file, for reuse.
-var pageBuffers = objectPool[bytes.Buffer]{create: func() *bytes.Buffer { return new(bytes.Buffer) }}
+// encodedPage is a Parquet page. Its bytes are those of head and then those of body.
+type encodedPage struct{ head, body []byte }
+
+// packedPages and verbatimPages keep the pages that have been written to a file, for reuse. Only the latter have a body, which is large.
+var packedPages, verbatimPages = objectPool[encodedPage]{create: newPage}, objectPool[encodedPage]{create: newPage}
+
+func newPage() *encodedPage { return new(encodedPage) }
+
+func (p *encodedPage) release() {
+	if p.body == nil {
+		packedPages.put(p)
+	} else {
+		verbatimPages.put(p)
+	}
+}
 
 // encodeWaiting encodes the column's values in the current row group as one column chunk, which it leaves in c.pages and c.meta.
 func (c *columnWriter) encodeWaiting() error {
@@ -229,7 +244,7 @@ func (e *chunkEncoder) endPage() (err error) {
 	if e.hasDictionary() {
 		e.encoded, err = e.encoding.EncodeInt32(e.encoded[:0], e.numbers)
 	} else {
-		err = e.encodeValues(&e.plain, e.encoding)
+		err = e.encodePlain()
 	}
 	repetitions, err1 := encodeLevels(e.repetitions, e.leaf.MaxRepetitionLevel)
 	definitions, err2 := encodeLevels(e.definitions, e.leaf.MaxDefinitionLevel)
@@ -244,11 +259,32 @@ func (e *chunkEncoder) endPage() (err error) {
 		Statistics: format.Statistics{NullCount: nulls}}
 	e.rows, e.values = 0, 0
 	e.repetitions, e.definitions, e.numbers = e.repetitions[:0], e.definitions[:0], e.numbers[:0]
+	err = e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
 	e.plain.reset(e.plain.width)
-	return e.addPage(len(e.pages), &format.PageHeader{Type: format.DataPageV2, DataPageHeaderV2: thrift.New(header)}, slices.Concat(repetitions, definitions))
+	e.isVerbatim = false
+	return err
 }
 
-// worthCompressing reports whether to compress the data page in e.encoded. For a large page of short values, it decides by compressing a
+// encodePlain encodes the values of a page without a dictionary. It leaves their bytes in e.plain if the encoding would only copy them.
+func (e *chunkEncoder) encodePlain() (err error) {
+	if e.distribution == clustered || e.typ.Kind() == parquet.Boolean {
+		return e.encodeValues(&e.plain, e.encoding)
+	}
+	e.noteBounds(&e.plain)
+	e.encoded, e.isVerbatim = e.encoded[:0], true
+	if e.plain.width > 0 {
+		return nil
+	}
+	// DELTA_LENGTH_BYTE_ARRAY is the lengths in DELTA_BINARY_PACKED, and then the bytes.
+	e.lengths = e.lengths[:0]
+	for i, end := range e.plain.offsets[1:] {
+		e.lengths = append(e.lengths, end-e.plain.offsets[i])
+	}
+	e.encoded, err = parquet.DeltaBinaryPacked.EncodeInt32(e.encoded, e.lengths)
+	return err
+}
+
+// worthCompressing reports whether to compress the values of a data page. For a large page of short values, it decides by compressing a
 // sample.
 func (e *chunkEncoder) worthCompressing() bool {
 	const packedSample, plainSample, shortValue = 8 << 10, 64 << 10, 512
@@ -258,12 +294,16 @@ func (e *chunkEncoder) worthCompressing() bool {
 		// Zstandard is slowest on bit-packed numbers without a pattern, where it finds many short matches that save little.
 		sample, most = packedSample, packedSample*2/3
 	}
-	isSmallPage := len(e.encoded) < 4*sample
-	hasLongValues := len(e.encoded) > shortValue*e.values // Long values may repeat at a greater distance than a sample covers.
+	data := e.encoded
+	if e.isVerbatim {
+		data = e.plain.data
+	}
+	isSmallPage := len(data) < 4*sample
+	hasLongValues := len(data) > shortValue*e.values // Long values may repeat at a greater distance than a sample covers.
 	if isSmallPage || hasLongValues || e.compressible {
 		return true
 	}
-	e.compressed = compress(e.compressed, e.encoded[len(e.encoded)/2:][:sample])
+	e.compressed = compress(e.compressed, data[len(data)/2:][:sample])
 	e.compressible = len(e.compressed) < most
 	return e.compressible
 }
@@ -288,25 +328,29 @@ func (e *chunkEncoder) endDictionary() error {
 	return e.addPage(0, &format.PageHeader{Type: format.DictionaryPage, DictionaryPageHeader: thrift.New(header)}, nil)
 }
 
-// encodeValues encodes the values into e.encoded, and updates the column chunk's minimum and maximum with them.
+// encodeValues encodes the values into e.encoded, and notes their bounds.
 func (e *chunkEncoder) encodeValues(l *valueList, as encoding.Encoding) (err error) {
-	values := l.typed(e.typ)
+	e.noteBounds(l)
+	// The buffer gets its size in advance. The encoders append value by value, and would otherwise copy it many times as it grows.
+	e.encoded = slices.Grow(e.encoded[:0], len(l.data)+arrow.Int32SizeBytes*len(l.offsets))
+	e.encoded, err = e.typ.Encode(e.encoded, l.typed(e.typ), as)
+	return err
+}
+
+// noteBounds updates the column chunk's minimum and maximum with the values.
+func (e *chunkEncoder) noteBounds(l *valueList) {
 	// These bounds are computed here because of a bug in parquet-go. With AVX-512, it ignores the tenth byte when it computes the bounds of a
 	// page of 16-byte values.
 	if e.typ.Kind() == parquet.FixedLenByteArray {
 		for i := range l.len() {
 			e.widenBounds(parquet.FixedLenByteArrayValue(l.at(i)))
 		}
-	} else if least, most, ok := e.typ.NewPage(0, l.len(), values).Bounds(); ok {
+	} else if least, most, ok := e.typ.NewPage(0, l.len(), l.typed(e.typ)).Bounds(); ok {
 		e.widenBounds(least)
 		e.widenBounds(most)
 	}
 	// The bounds may point into the buffer of the values, which the next page reuses.
 	e.least, e.most = e.least.Clone(), e.most.Clone()
-	// The buffer gets its size in advance. The encoders append value by value, and would otherwise copy it many times as it grows.
-	e.encoded = slices.Grow(e.encoded[:0], len(l.data)+arrow.Int32SizeBytes*len(l.offsets))
-	e.encoded, err = e.typ.Encode(e.encoded, values, as)
-	return err
 }
 
 func (e *chunkEncoder) widenBounds(v parquet.Value) {
@@ -318,22 +362,32 @@ func (e *chunkEncoder) widenBounds(v parquet.Value) {
 	}
 }
 
-// addPage builds a page from the header h, the encoded repetition and definition levels, and the values in e.encoded. It fills in the
-// header's sizes and checksum, and inserts the page into e.pages at the given index.
+// addPage builds a page from the header h, the encoded repetition and definition levels, and the encoded values. It fills in the header's
+// sizes and checksum, and inserts the page into e.pages at the given index.
 func (e *chunkEncoder) addPage(at int, h *format.PageHeader, levels []byte) error {
-	body := e.encoded
-	if h.Type == format.DictionaryPage || h.DataPageHeaderV2.V.IsCompressed.V {
-		e.compressed = compress(e.compressed, e.encoded)
-		body = e.compressed
+	var verbatim []byte
+	if e.isVerbatim {
+		verbatim = e.plain.data
 	}
-	h.UncompressedPageSize, h.CompressedPageSize = int32(len(levels)+len(e.encoded)), int32(len(levels)+len(body))
-	h.CRC = int32(crc32.Update(crc32.ChecksumIEEE(levels), crc32.IEEETable, body))
+	h.UncompressedPageSize = int32(len(levels) + len(e.encoded) + len(verbatim))
+	packed := e.encoded
+	if h.Type == format.DictionaryPage || h.DataPageHeaderV2.V.IsCompressed.V {
+		e.encoded = append(e.encoded, verbatim...)
+		e.compressed = compress(e.compressed, e.encoded)
+		packed, verbatim = e.compressed, nil
+	}
+	h.CompressedPageSize = int32(len(levels) + len(packed) + len(verbatim))
+	h.CRC = int32(crc32.Update(crc32.Update(crc32.ChecksumIEEE(levels), crc32.IEEETable, packed), crc32.IEEETable, verbatim))
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), h)
-	page := pageBuffers.get()
-	page.Reset()
-	page.Write(append(header, levels...))
-	page.Write(body)
-	e.pages = slices.Insert(e.pages, at, page)
+	var p *encodedPage
+	if verbatim == nil {
+		p = packedPages.get()
+	} else { // The page takes the buffer of the values, and gives its own for the next ones.
+		p = verbatimPages.get()
+		p.body, e.plain.data = verbatim, p.body
+	}
+	p.head = append(append(append(p.head[:0], header...), levels...), packed...)
+	e.pages = slices.Insert(e.pages, at, p)
 	e.meta.TotalUncompressedSize += int64(len(header)) + int64(h.UncompressedPageSize)
 	e.meta.TotalCompressedSize += int64(len(header)) + int64(h.CompressedPageSize)
 	return err

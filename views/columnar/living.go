@@ -7,6 +7,7 @@ import (
 	"github.com/apache/arrow/go/v17/arrow/bitutil"
 	"github.com/apache/arrow/go/v17/arrow/memory"
 
+	"github.com/miracledb/miracledb/internal/arrays"
 	"github.com/miracledb/miracledb/internal/errs"
 )
 
@@ -91,7 +92,7 @@ func gather(a arrow.Array, spans []rowSpan, n int) (arrow.Array, error) {
 		for i, s := range spans {
 			parts[i] = array.NewSlice(a, int64(s.from), int64(s.to))
 		}
-		return array.Concatenate(parts, memory.DefaultAllocator)
+		return arrays.Concatenate(parts)
 	}
 	nulls := 0
 	if valid := a.NullBitmapBytes(); len(valid) > 0 && data.NullN() != 0 {

@@ -151,16 +151,19 @@ func (w *segmentWriter) endGroup() error {
 		c := &w.columns[i]
 		c.meta.DataPageOffset = w.size
 		if c.hasDictionary() {
-			c.meta.DictionaryPageOffset, c.meta.DataPageOffset = w.size, w.size+int64(c.pages[0].Len())
+			c.meta.DictionaryPageOffset, c.meta.DataPageOffset = w.size, w.size+int64(len(c.pages[0].head))
 		}
 		group.Columns = append(group.Columns, format.ColumnChunk{MetaData: c.meta})
 		group.TotalByteSize += c.meta.TotalUncompressedSize
 		group.TotalCompressedSize += c.meta.TotalCompressedSize
 		for _, page := range c.pages {
-			if err := w.put(page.Bytes()); err != nil {
+			if err := w.put(page.head); err != nil {
 				return err
 			}
-			pageBuffers.put(page)
+			if err := w.put(page.body); err != nil {
+				return err
+			}
+			page.release()
 		}
 		c.pages = nil
 	}

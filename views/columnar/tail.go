@@ -5,8 +5,8 @@ import (
 
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
-	"github.com/apache/arrow/go/v17/arrow/memory"
 
+	"github.com/miracledb/miracledb/internal/arrays"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
@@ -163,7 +163,7 @@ func concatenate(schema *arrow.Schema, recs []arrow.Record) (arrow.Record, error
 		for i, rec := range recs {
 			parts[i] = rec.Column(c)
 		}
-		a, err := array.Concatenate(parts, memory.DefaultAllocator)
+		a, err := arrays.Concatenate(parts)
 		if err != nil {
 			return nil, errs.New(errs.Internal, "columnar: %w", err)
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/apache/arrow/go/v17/arrow"
 	"github.com/apache/arrow/go/v17/arrow/array"
 
+	"github.com/miracledb/miracledb/internal/arrays"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/workers"
-	"github.com/miracledb/miracledb/processors/op"
 	"github.com/miracledb/miracledb/sql/ivm"
 )
 
@@ -134,7 +134,7 @@ func Concatenate(records []arrow.Record) (arrow.Record, error) {
 		for i, rec := range records {
 			parts[i] = rec.Column(c)
 		}
-		columns[c], err = op.Concatenate(parts)
+		columns[c], err = arrays.Concatenate(parts)
 		return err
 	}
 	var err error

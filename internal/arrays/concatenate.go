@@ -1,4 +1,4 @@
-package op
+package arrays
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ func Concatenate(parts []arrow.Array) (arrow.Array, error) {
 		case a.NullN() == 0 && text != nil:
 			values[i] = text.ValueBytes()
 		case a.NullN() == 0 && fixed != nil && fixed.BitWidth() >= 32:
-			values[i] = bytesOf(a.Data(), valuesBuffer)[a.Data().Offset()*fixed.Bytes():][:a.Len()*fixed.Bytes()]
+			values[i] = a.Data().Buffers()[1].Bytes()[a.Data().Offset()*fixed.Bytes():][:a.Len()*fixed.Bytes()]
 		default:
 			return array.Concatenate(parts, memory.DefaultAllocator)
 		}
