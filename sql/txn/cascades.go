@@ -18,8 +18,8 @@ import (
 // that the table's topic lacks for them (ingest.CascadeRecord). The applier removes a row from the list when it sees the record of its
 // present version, so a crash or a failover can repeat a record but not lose one.
 
-// reportedAtOnce bounds the row locks of one commit of ReportCascades.
-const reportedAtOnce = 1000
+// reportedRows and reportedBytes bound one commit of ReportCascades, for which the writers of those rows wait.
+const reportedRows, reportedBytes = 1000, 1 << 20
 
 var errEnough = errors.New("enough rows for one commit")
 
@@ -112,7 +112,7 @@ func (s *Sequencer) reportSome(ctx context.Context, id delta.RelationID, from []
 	}
 	var locked error
 	err := s.EachUnreported(ctx, table, from, func(key []byte, r row.Row) error {
-		if tx.Count() >= reportedAtOnce {
+		if tx.Count() >= reportedRows || tx.Size() >= reportedBytes {
 			next = key
 			return errEnough
 		}

@@ -1,13 +1,14 @@
 package apply
 
 import (
+	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
 // This file lists the rows that a cascade has changed, until their table's topic has a record of them (ingest.CascadeRecord). The list is the
-// index that has the table's id. An entry is a row's key, and its value is a version of that row, from which a tombstone gets its key.
+// index that has the table's id. An entry is a row's key, and its value is a row with only the key columns, which a tombstone needs.
 
 // writeEffect writes a change that the action of a foreign key has caused.
 func (a *Applier) writeEffect(f *effect) error {
@@ -18,8 +19,12 @@ func (a *Applier) writeEffect(f *effect) error {
 	if version == nil {
 		version = f.old
 	}
+	key := make(row.Row, len(version))
+	for _, column := range f.Relation.Key {
+		key[column] = version[column]
+	}
 	a.noteUnreported(f.Relation)
-	return a.batch.SetIndex(f.Relation.ID, f.Key, rows.Encode(version))
+	return a.batch.SetIndex(f.Relation.ID, f.Key, rows.Encode(key))
 }
 
 // removeReported removes the rows from the list whose present version a record has reported.
