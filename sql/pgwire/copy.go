@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -93,7 +94,7 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 // copyOut runs COPY TO STDOUT. It sends one CopyData message for each row, as PostgreSQL does and as some clients expect.
 func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
 	c.writeCopyResponse('H', cp)
-	w := rowWriter{conn: c, cp: cp}
+	w := newRowWriter(c, cp)
 	w.header()
 	for {
 		batch, err := r.Next(ctx)
@@ -126,9 +127,23 @@ type rowWriter struct {
 	conn    *conn
 	cp      *sql.Copy
 	scratch []byte
+	// needsNoEscapes has, for each column, whether its values can be written as they are.
+	needsNoEscapes []bool
 	// wroteSignature is set once the binary format's signature is written. The signature shares a message with the first row, as in PostgreSQL,
 	// because some clients expect a row in every message.
 	wroteSignature bool
+}
+
+// withoutEscapes are the types whose texts have neither a control character nor a backslash.
+var withoutEscapes = []row.OID{row.Bool, row.Int2, row.Int4, row.Int8, row.Float4, row.Float8, row.Numeric, row.UUID, row.Date, row.Timestamp, row.TimestampTZ}
+
+func newRowWriter(c *conn, cp *sql.Copy) *rowWriter {
+	w := &rowWriter{conn: c, cp: cp}
+	isTabbedText := cp.Format.Format != "csv" && cp.Format.Delimiter == '\t'
+	for _, column := range cp.Columns {
+		w.needsNoEscapes = append(w.needsNoEscapes, isTabbedText && slices.Contains(withoutEscapes, column.Type.OID))
+	}
+	return w
 }
 
 // begin starts a CopyData message, and writes the signature if it is the first message of a binary COPY.
@@ -194,6 +209,10 @@ func (w *rowWriter) row(r row.Row) {
 		}
 		if v.IsNull() {
 			c.out = append(c.out, f.Null...)
+			continue
+		}
+		if w.needsNoEscapes[i] {
+			c.out = c.format.AppendText(c.out, w.cp.Columns[i].Type, v)
 			continue
 		}
 		w.scratch = c.format.AppendText(w.scratch[:0], w.cp.Columns[i].Type, v)
