@@ -493,6 +493,7 @@ func TestTierExpiresDuringALargeChange(t *testing.T) {
 
 // The rows that a replaced tier keeps of expired input are several times its memory. They take late events, survive a restart, and expire.
 func TestReplacedTierBeyondMemory(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}
 	start := func(ahead time.Duration) (*nodetest.Server, *pgx.Conn) {
 		config.Log.Clock, config.Log.CleanInterval = nodetest.Ahead(ahead), 20*time.Millisecond
@@ -525,6 +526,7 @@ func TestReplacedTierBeyondMemory(t *testing.T) {
 
 // The expired buckets that a tier with DISTINCT keeps are several times the memory. A new coarser tier gets them, and later ones expire.
 func TestNewTierOverHiddenRowsBeyondMemory(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	const keys, width = 4000, 30_000
 	config := node.Config{Data: filepath.Join(t.TempDir(), "data"), Memory: node.LeastMemory}
 	start := func(ahead time.Duration) (*nodetest.Server, *pgx.Conn) {

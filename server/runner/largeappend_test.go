@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 	"github.com/miracledb/miracledb/server/node/tests/fixture"
@@ -98,6 +99,7 @@ func watchHeap(t *testing.T) (growth func() limit.Bytes) {
 
 // The records are few and wide, so their number does not show that they are too large for memory.
 func TestWideRecordsTakeEffectInParts(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	const records, width = 300, 400_000
 	for kind, definition := range map[string]string{
 		"stream": "CREATE TABLE r (id int, text text) WITH (append_only)",
@@ -298,6 +300,7 @@ func TestWaitingRecordsOutgrowMemory(t *testing.T) {
 
 // The records are small, but the rows that they replace or delete are not. The appends are sent at once, so that some share a tick.
 func TestSmallRecordsReplaceWideRows(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	const count, width = 600, 300_000
 	s := nodetest.StartWith(t, node.Config{Memory: node.LeastMemory})
 	c, producer := latest(t, s), newProducer(t, s, kgo.ProducerBatchMaxBytes(8000))
@@ -325,6 +328,7 @@ func TestSmallRecordsReplaceWideRows(t *testing.T) {
 }
 
 func TestStatementDeletesWideRows(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	const count, width = 5000, 30_000
 	c := latest(t, nodetest.StartWith(t, node.Config{Memory: node.LeastMemory}))
 	nodetest.Exec(t, c, "CREATE TABLE r (id int PRIMARY KEY, text text)",

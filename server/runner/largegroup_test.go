@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -20,6 +21,7 @@ const insertBeyondMemory = "INSERT INTO u SELECT i, 10000 + i || repeat('x', 400
 
 // The rows that each query computes together take, with their copies, more than the views' whole memory.
 func TestWholeComputationsOutgrowMemory(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	for name, query := range map[string]string{
 		"partition":  "SELECT id, md5(wide || ntile(3) OVER (ORDER BY id)) AS x FROM u",
 		"peers":      "SELECT id, md5(wide || sum(id) OVER (ORDER BY id > 5)) AS x FROM u",

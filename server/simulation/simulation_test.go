@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/miracledb/miracledb/internal/testenv"
 )
 
 var (
@@ -28,7 +31,8 @@ var (
 )
 
 // make check runs shortSeeds seeds. make test runs plainSeeds, and those up to allSeeds that have something that no earlier seed has.
-const shortSeeds, plainSeeds, allSeeds = 13, 80, 200
+// make conformance runs allSeeds.
+const shortSeeds, plainSeeds, allSeeds = 13, 40, 200
 
 func TestSeeds(t *testing.T) {
 	if serveIfWorker(t) {
@@ -49,7 +53,7 @@ func TestSeeds(t *testing.T) {
 		isNew := missing.removeThoseOf(h) || slices.ContainsFunc(listUncommitted(committed), func(name string) bool {
 			return strings.Contains(h.String(), " "+name+"(")
 		})
-		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 || !strings.Contains(h.String(), *only) {
+		if !isNew && i >= plainSeeds && *seeds == 0 && *duration == 0 && !testenv.Conformance() || !strings.Contains(h.String(), *only) {
 			continue
 		}
 		ran++
@@ -110,7 +114,7 @@ func (w *worker) shrink(t *testing.T, h History, v verdict) (History, verdict) {
 	}), v
 }
 
-// Each history in testdata has once shown a fault. They run several times, because the scheduler has a part in most faults.
+// Each history in testdata has once shown a fault. make conformance runs them several times, because the scheduler has a part in most faults.
 func TestRecordedHistories(t *testing.T) {
 	files, _ := filepath.Glob("testdata/*.history")
 	if *replayed != "" {
@@ -119,12 +123,7 @@ func TestRecordedHistories(t *testing.T) {
 	if len(files) == 0 {
 		t.Fatal("there is no history")
 	}
-	count := 3
-	if *repeats > 0 {
-		count = *repeats
-	} else if testing.Short() {
-		count = 1
-	}
+	count := cmp.Or(*repeats, int(testenv.Repeats(1, 1, 5)))
 	w := &worker{}
 	defer w.stop()
 	for _, file := range files {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -12,7 +13,10 @@ import (
 )
 
 // event is a line of "go test -json": see "go doc test2json".
-type event struct{ Action, Package, Test, Output string }
+type event struct {
+	Action, Package, Test, Output string
+	Elapsed                       float64 // in seconds
+}
 
 type skip struct{ test, message string }
 
@@ -20,7 +24,11 @@ type skip struct{ test, message string }
 type results struct {
 	skips    []skip
 	failures []string
+	// slow has the ends of the top-level tests that took slowSeconds or more, whatever their result.
+	slow []event
 }
+
+const slowSeconds = 20
 
 // logLine is what t.Log and t.Skip print first.
 var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
@@ -70,6 +78,9 @@ func follow(events io.Reader, out io.Writer) (found results, err error) {
 			} else if e.Action == "skip" {
 				found.skips = append(found.skips, skip{e.Package + " " + e.Test, lastMessage(output)})
 			}
+			if e.Elapsed >= slowSeconds && !strings.Contains(e.Test, "/") {
+				found.slow = append(found.slow, e)
+			}
 			delete(pending[e.Package], e.Test)
 		}
 	}
@@ -116,8 +127,12 @@ func parseAllowed(text string) (list []allowance, err error) {
 	return list, nil
 }
 
-// report prints the skips and then the failures, and returns how many skips are not allowed.
+// report prints the slow tests, the skips and then the failures, and returns how many skips are not allowed.
 func report(out io.Writer, found results, allowed []allowance) (unlisted int) {
+	fmt.Fprintf(out, "\n%d tests took %d s or more\n", len(found.slow), slowSeconds)
+	for _, e := range slices.SortedFunc(slices.Values(found.slow), func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) }) {
+		fmt.Fprintf(out, "  %4.0f s %s %s\n", e.Elapsed, e.Package, e.Test)
+	}
 	fmt.Fprintf(out, "\n%d tests were skipped\n", len(found.skips))
 	for _, s := range found.skips {
 		reason := "NOT LISTED"

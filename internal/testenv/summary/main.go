@@ -1,4 +1,4 @@
-// Command summary runs "go test -json", prints what "go test" would, and ends with the tests that were skipped and then those that failed:
+// Command summary runs "go test -json", prints what "go test" would, and ends with the tests that were slow, were skipped, and failed:
 //
 //	summary -allowed FILE go test -json ./...
 //

@@ -50,3 +50,19 @@ func TestSummary(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowTestsAreListed(t *testing.T) {
+	const events = `{"Action": "pass", "Package": "p", "Test": "TestSlow/part", "Elapsed": 30}
+{"Action": "pass", "Package": "p", "Test": "TestSlow", "Elapsed": 31}
+{"Action": "pass", "Package": "p", "Test": "TestQuick", "Elapsed": 19}
+{"Action": "pass", "Package": "p", "Test": "TestSlower", "Elapsed": 90}`
+	var out strings.Builder
+	found, err := follow(strings.NewReader(events), &out)
+	if err != nil {
+		t.Fatal(err)
+	}
+	report(&out, found, nil)
+	if want := "2 tests took 20 s or more\n    90 s p TestSlower\n    31 s p TestSlow\n"; !strings.Contains(out.String(), want) {
+		t.Errorf("want %q in\n%s", want, &out)
+	}
+}
