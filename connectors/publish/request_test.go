@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
@@ -92,17 +91,7 @@ func TestWebhookCallsAService(t *testing.T) {
 	nodetest.Refused(t, c, `ALTER PUBLICATION p SET (authorization = E'hush\n')`, "22023")
 	nodetest.Refused(t, c, "CREATE PUBLICATION q FOR TABLE t WITH (topic = 'q', authorization = 'hush')", "22023")
 	nodetest.Eventually(t, c, "SELECT count(*) FROM __audit WHERE _value LIKE '%CREATE PUBLICATION p %'", "1")
-	shown := nodetest.Text(t, c, "SELECT * FROM miracledb_publications; SELECT query FROM pg_stat_activity")
-	for _, topic := range s.Log.Topics() {
-		data, err := s.Log.Read(t.Context(), log.Partition{Topic: topic.ID}, 0, log.ReadLimit{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		shown += string(data)
-	}
-	if i := strings.Index(shown, "hush"); i >= 0 {
-		t.Errorf("the authorization shows: %.200q", shown[max(0, i-100):])
-	}
+	showsNoSecret(t, s, c)
 	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (authorization = '')", "INSERT INTO t VALUES (10, NULL, '10')")
 	e.expect(t, "|application/json||[10]")
 }

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
@@ -97,6 +99,22 @@ func (e *endpoint) answer(t *testing.T, rows string, status int) (q request) {
 	return q
 }
 
+// showsNoSecret fails if the views or any topic have the word "hush".
+func showsNoSecret(t *testing.T, s *nodetest.Server, c *pgx.Conn) {
+	t.Helper()
+	shown := nodetest.Text(t, c, "SELECT * FROM miracledb_publications; SELECT query FROM pg_stat_activity")
+	for _, topic := range s.Log.Topics() {
+		data, err := s.Log.Read(t.Context(), log.Partition{Topic: topic.ID}, 0, log.ReadLimit{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		shown += string(data)
+	}
+	if i := strings.Index(shown, "hush"); i >= 0 {
+		t.Errorf("a secret shows: %.200q", shown[max(0, i-100):])
+	}
+}
+
 func TestWebhookRetriesInOrder(t *testing.T) {
 	e := newEndpoint(t)
 	s := nodetest.StartWith(t, node.Config{WebhookHosts: []string{e.Listener.Addr().String()}})
@@ -119,17 +137,7 @@ func TestWebhookRetriesInOrder(t *testing.T) {
 	nodetest.Expect(t, c, `SELECT _value::json->>'after', _headers->>'miracledb.error' FROM "p.dead"`, `{"id":2}|the webhook answered 400 Bad Request`)
 
 	nodetest.Eventually(t, c, "SELECT count(*) FROM __audit WHERE _value LIKE '%PUBLICATION%'", "1")
-	shown := nodetest.Text(t, c, "SELECT * FROM miracledb_publications; SELECT query FROM pg_stat_activity")
-	for _, topic := range s.Log.Topics() {
-		data, err := s.Log.Read(t.Context(), log.Partition{Topic: topic.ID}, 0, log.ReadLimit{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		shown += string(data)
-	}
-	if i := strings.Index(shown, "hush"); i >= 0 {
-		t.Errorf("a secret shows: %.200q", shown[max(0, i-100):])
-	}
+	showsNoSecret(t, s, c)
 }
 
 func TestWebhookOverRestarts(t *testing.T) {
