@@ -175,13 +175,13 @@ func (s *objects) scanObjects(field func(n int64, name string, value json.RawMes
 	d := jsontext.NewDecoder(in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	if s.array {
 		if _, err := d.ReadToken(); err != nil {
-			return newJSONError(1, in.line, err)
+			return newJSONError(d, 1, in.line, err)
 		}
 	}
 	for n := int64(1); ; n++ {
 		if s.array && d.PeekKind() == ']' {
 			if _, err := d.ReadToken(); err != nil {
-				return newJSONError(n, in.line, err)
+				return newJSONError(d, n, in.line, err)
 			}
 			if _, err := d.ReadToken(); err != io.EOF {
 				return invalid("", "line %d has text after the array's end", in.line)
@@ -193,7 +193,7 @@ func (s *objects) scanObjects(field func(n int64, name string, value json.RawMes
 			return nil
 		}
 		if err != nil {
-			return newJSONError(n, in.line, err)
+			return newJSONError(d, n, in.line, err)
 		}
 		if t.Kind() != '{' {
 			return invalid("A table is made of objects: their fields are its columns.", "value %d is not an object", n)
@@ -201,19 +201,19 @@ func (s *objects) scanObjects(field func(n int64, name string, value json.RawMes
 		for d.PeekKind() != '}' {
 			token, err := d.ReadToken()
 			if err != nil {
-				return newJSONError(n, in.line, err)
+				return newJSONError(d, n, in.line, err)
 			}
 			name := token.String()
 			value, err := d.ReadValue()
 			if err != nil {
-				return newJSONError(n, in.line, err)
+				return newJSONError(d, n, in.line, err)
 			}
 			if err := field(n, name, value.Clone()); err != nil {
 				return err
 			}
 		}
 		if _, err := d.ReadToken(); err != nil {
-			return newJSONError(n, in.line, err)
+			return newJSONError(d, n, in.line, err)
 		}
 		if err := end(n); err != nil {
 			return err
@@ -221,11 +221,19 @@ func (s *objects) scanObjects(field func(n int64, name string, value json.RawMes
 	}
 }
 
-func newJSONError(n, line int64, err error) error {
+// nonFinite matches the words for floats that are not finite. The decoder's buffer may end within one.
+var nonFinite = regexp.MustCompile(`^-?(NaN|Inf|(Na?|In?)$)`)
+
+func newJSONError(d *jsontext.Decoder, n, line int64, err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) {
 		return invalid("The file may be truncated.", "the file ends within object %d", n)
 	}
 	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		unread := d.UnreadBuffer()
+		if at := syntax.ByteOffset - d.InputOffset(); at >= 0 && at < int64(len(unread)) && nonFinite.Match(unread[at:]) {
+			return invalid("Write null in its place. Python's json module writes these words unless allow_nan is False.",
+				"object %d, line %d has NaN or Infinity, which JSON does not allow", n, line)
+		}
 		err = syntax.Err
 	}
 	return invalid("", "invalid JSON in object %d, line %d: %v", n, line, err)

@@ -98,3 +98,16 @@ func TestJSONInTheFirstColumnOfATable(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestNumbersThatJSONLacksAreNamed(t *testing.T) {
+	for _, word := range []string{"NaN", "Infinity", "-Infinity"} {
+		for _, text := range []string{`{"a": 1}` + "\n" + `{"a": %s}`, `[{"a": 1},` + "\n" + `{"a": {"b": [1, %s]}}]`} {
+			if got := shown(t, fmt.Appendf(nil, text, word), Options{}); !strings.HasPrefix(got, "! object 2, line 2 has NaN or Infinity") {
+				t.Errorf("%s: %s", word, got)
+			}
+		}
+	}
+	if got := shown(t, []byte(`{"a": "NaN", "b": None}`), Options{}); !strings.HasPrefix(got, "! invalid JSON") {
+		t.Error(got)
+	}
+}
