@@ -1,6 +1,10 @@
 package iceberg
 
-import "time"
+import (
+	"time"
+
+	"github.com/miracledb/miracledb/internal/vfs"
+)
 
 // AnswerWithin lowers the timeout of new connections until the returned function is called.
 func AnswerWithin(d time.Duration) (restore func()) {
@@ -14,4 +18,11 @@ func KeepSnapshots(n int) (restore func()) {
 	old := keepSnapshots
 	keepSnapshots = n
 	return func() { keepSnapshots = old }
+}
+
+// RenameThrough replaces the file system that renames a local catalog's files until the returned function is called.
+func RenameThrough(fs vfs.FS) (restore func()) {
+	old := folderFS
+	folderFS = fs
+	return func() { folderFS = old }
 }

@@ -40,6 +40,9 @@ func (p *Publisher) CheckExport(pub *catalog.Publication, starts bool) error {
 	if duration(pub, "commit_every") == 0 {
 		return errs.SQL(codes.InvalidParameterValue, "parameter \"commit_every\" must be between 1 millisecond and 1 hour")
 	}
+	if starts {
+		return p.o.Iceberg.CheckFolder()
+	}
 	return nil
 }
 
