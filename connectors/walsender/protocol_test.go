@@ -368,3 +368,19 @@ func TestSlotKeepsHistoryUpToItsBound(t *testing.T) {
 	})
 	c.refused(t, "START_REPLICATION SLOT s LOGICAL 0/0 (proto_version '1', publication_names 'pub')", "55000")
 }
+
+func TestNothingIsSentAfterARevocation(t *testing.T) {
+	t.Parallel()
+	server := nodetest.Start(t)
+	db := server.Connect(t)
+	nodetest.Exec(t, db, "CREATE TABLE t (n int)", "CREATE PUBLICATION pub FOR TABLE t", "CREATE ROLE ann LOGIN", "CREATE ROLE readers")
+	for _, revocation := range []string{"ALTER ROLE ann NOREPLICATION", "REVOKE readers FROM ann", "ALTER ROLE ann NOINHERIT", "REVOKE SELECT ON t FROM readers"} {
+		t.Log(revocation)
+		nodetest.Exec(t, db, "ALTER ROLE ann REPLICATION INHERIT", "GRANT readers TO ann", "GRANT SELECT ON t TO readers", createSlot, "INSERT INTO t VALUES (1)")
+		c := connect(t, server, "ann").start(t, 0)
+		c.expect(t, "+t(1)")
+		nodetest.Exec(t, db, revocation+"; INSERT INTO t VALUES (2)")
+		c.expect(t, "42501")
+		nodetest.Exec(t, db, "SELECT pg_drop_replication_slot('s')")
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -49,6 +50,8 @@ type stream struct {
 	isContinuous bool
 	// recordsCuts is set if they have a view, and the node is no member of a cluster.
 	recordsCuts bool
+	// checkedRoles are the roles under which the session may follow the outputs.
+	checkedRoles *auth.Roles
 
 	// reported is the last Position that the subscriber was told.
 	reported                       log.Position
@@ -198,6 +201,13 @@ func (s *stream) advance(ctx context.Context, v held) error {
 		}
 		s.outputs, s.planned, s.isContinuous, s.encoder.format = outputs, snap, false, s.by.Format()
 		s.recordsCuts = !v.Value.Replicated && len(viewsAmong(inputsOf(outputs))) > 0
+	}
+	// Roles are not in the catalog. They are read after the version, so they have every revocation that precedes one of its changes.
+	if roles := s.by.Roles(); roles != s.checkedRoles {
+		if err := s.checkPrivileges(s.outputs); err != nil {
+			return err
+		}
+		s.checkedRoles = roles
 	}
 	if s.from.Less(v.Value.At) {
 		if err := r.send(ctx); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql"
+	"github.com/miracledb/miracledb/sql/auth"
 	"github.com/miracledb/miracledb/sql/pgcatalog"
 	"github.com/miracledb/miracledb/sql/route"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -38,6 +39,8 @@ type SlotUser struct {
 	Database delta.RelationID
 	// Format returns the session's options for the text of values.
 	Format func() row.Format
+	// Roles returns the present roles. The pointer changes when they do.
+	Roles func() *auth.Roles
 	// MayFollow fails unless the session may read all changes of a relation. It returns the Position from which it may read the past.
 	MayFollow func(*catalog.Relation) (log.Position, error)
 }
@@ -64,7 +67,7 @@ func (s *Session) asSlotUser() (SlotUser, error) {
 	if s.db.o.Shards != nil || s.db.o.Frozen {
 		return SlotUser{}, errs.SQL(codes.FeatureNotSupported, "a sharded cluster has no replication slots").WithHint("Publish to a topic.")
 	}
-	return SlotUser{PID: s.pid, Database: s.database, Format: s.Format, MayFollow: func(rel *catalog.Relation) (log.Position, error) {
+	return SlotUser{PID: s.pid, Database: s.database, Format: s.Format, Roles: s.roles, MayFollow: func(rel *catalog.Relation) (log.Position, error) {
 		if err := s.mayReplicate(); err != nil {
 			return log.Position{}, err
 		}
