@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sort"
@@ -34,6 +35,8 @@ type unapplied struct {
 type rejectedSearches struct {
 	sync.Mutex
 	last map[delta.RelationID]rejectedSearch
+	// sources has the watch of each table, by its id.
+	sources map[delta.RelationID]*sourceWatch
 }
 
 type rejectedSearch struct {
@@ -48,10 +51,11 @@ const (
 	searchPause = 50
 )
 
-func (n *Node) raiseRejectedAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
+func (n *Node) raiseRejectedAlarms(ctx context.Context, v httpapi.Viewer, raise func(severity, message, hint string)) {
 	n.rejected.Lock()
 	defer n.rejected.Unlock()
 	snap, slow := n.Catalog.Current(), map[delta.RelationID]rejectedSearch{}
+	sources := map[delta.RelationID]*sourceWatch{}
 	for _, rejected := range snap.Relations() {
 		table, ok := snap.ByID(rejected.Of)
 		if !ok || rejected.Kind != catalog.Rejected || table.Kind != catalog.Table {
@@ -83,8 +87,12 @@ func (n *Node) raiseRejectedAlarms(v httpapi.Viewer, raise func(severity, messag
 			message, hint := describeUnapplied(table, rejected, search.found.change)
 			raise("error", message, hint)
 		}
+		sources[table.ID] = n.rejected.sources[table.ID].of(table)
+		if search.found.change == "" && v.Sees(table) { // The alarm of a renamed column's new field says more.
+			n.raiseLackingAlarm(ctx, sources[table.ID], raise)
+		}
 	}
-	n.rejected.last = slow
+	n.rejected.last, n.rejected.sources = slow, sources
 }
 
 // describeUnapplied leaves out the reason of an event that was not applied, because it may quote a value.

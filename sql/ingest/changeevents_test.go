@@ -64,13 +64,60 @@ func TestANewOrRenamedColumnOfTheSourceIsAnAlarmUntilTheRowsHaveIt(t *testing.T)
 	s.expectAlarm("t", `field \"more\"`)
 }
 
+func TestAColumnThatTheSourceDropsIsAnAlarm(t *testing.T) {
+	s := start(t)
+	s.exec("CREATE TABLE t (id int PRIMARY KEY, n int, note text DEFAULT 'none') WITH (ignored_fields = '*', partitions = 3)")
+	s.send(updated("t", 1, `"n":1,"note":null`), updated("t", 2, `"n":2,"note":"x"`), updated("t", 3, `"n":3,"note":"x"`))
+	s.expectAlarm("t", "")
+	s.send(updated("t", 1, `"n":4`))
+	s.expectAlarm("t", `column \"note\"`)
+	s.send(message("t", `{"id":1}`, `{"before":{"id":1},"after":null,"op":"d"}`))
+	s.exec("INSERT INTO t VALUES (9, 9, 'local')", "ALTER TABLE t ADD later int")
+	s.Stop(t)
+	s = connect(t, nodetest.StartOn(t, s.Data))
+	s.expectAlarm("t", `column \"note\"`)
+	s.exec("ALTER TABLE t DROP note")
+	s.expectAlarm("t", "")
+
+	s.send(updated("t", 2, `"n":5`))
+	s.expectAlarm("t", `column \"later\"`)
+	s.send(updated("t", 3, `"n":5,"later":null`))
+	s.expectAlarm("t", "")
+	s.send(updated("t", 1, `"renamed":6,"later":1`))
+	s.expectAlarm("t", `column \"n\"`)
+	s.exec("ALTER TABLE t SET (ignored_fields = '*, n')")
+	s.expectAlarm("t", "")
+}
+
+func TestColumnsThatNeedNoField(t *testing.T) {
+	s := start(t)
+	s.exec("CREATE TABLE own (id int PRIMARY KEY, n int, twice int GENERATED ALWAYS AS (n * 2) STORED, op text, loaded timestamptz DEFAULT now())",
+		"CREATE TABLE keyless (id int, n int)", "CREATE TABLE plain (id int PRIMARY KEY, n int)", "CREATE TABLE documents (id int PRIMARY KEY, n int)",
+		"CREATE TABLE flat (id int PRIMARY KEY, n int, m int) WITH (envelope = 'debezium')", "CREATE TABLE proto (id int PRIMARY KEY, n int) WITH (format = 'protobuf')")
+	const envelope = `syntax = "proto3"; message Envelope { message Value { int32 id = 1; %s } Value after = 1; string op = 2; }`
+	const withoutN = "\x0a\x02\x08\x01\x12\x01c"
+	s.produce("proto", "", s.register("proto-value", schema.Protobuf, fmt.Sprintf(envelope, "optional int32 n = 2;"))+withoutN)
+	s.send(updated("own", 1, `"n":1`), message("keyless", "", `{"after":{"id":1,"n":1},"op":"c"}`), message("plain", "", `{"id":1}`),
+		message("documents", "", `{"after":"{\"id\":1}","op":"c"}`), message("flat", `{"id":1}`, `{"n":1,"m":null}`))
+	s.exec("INSERT INTO flat VALUES (2)")
+	for _, name := range []string{"own", "keyless", "plain", "documents", "flat", "proto"} {
+		s.expect("SELECT min(id) FROM "+name, "1")
+		s.expectAlarm(name, "")
+	}
+	s.produce("proto", "", s.register("proto-value", schema.Protobuf, fmt.Sprintf(envelope, ""))+withoutN)
+	s.send(message("flat", "", `{"id":1,"m":1}`))
+	s.exec("INSERT INTO flat VALUES (3, 3, 3)")
+	s.expectAlarm("proto", `column \"n\"`)
+	s.expectAlarm("flat", `column \"n\"`)
+}
+
 func TestFieldsThatRaiseNoAlarm(t *testing.T) {
 	s := start(t)
 	const columns = " (id int PRIMARY KEY, n int)"
 	s.exec("CREATE TABLE listed"+columns+" WITH (ignored_fields = 'a, Secret')", "CREATE TABLE every"+columns+" WITH (ignored_fields = '*')",
 		"CREATE TABLE plain"+columns, "CREATE TABLE documents"+columns, "CREATE TABLE flat"+columns+" WITH (envelope = 'debezium', on_fault = 'refuse')",
 		"CREATE TABLE stream (id int) WITH (append_only)")
-	s.send(updated("listed", 1, `"a":1,"Secret":2`), updated("every", 1, `"z":1`), updated("stream", 1, `"z":1`),
+	s.send(updated("listed", 1, `"n":0,"a":1,"Secret":2`), updated("every", 1, `"n":0,"z":1`), updated("stream", 1, `"z":1`),
 		message("plain", "", `{"id":1,"z":1}`), message("documents", "", `{"after":"{\"id\":1,\"z\":1}","op":"c"}`),
 		message("flat", "", `{"id":1,"__op":"c","__deleted":"false"}`))
 	for _, name := range []string{"listed", "every", "plain", "documents", "flat", "stream"} {
@@ -80,7 +127,7 @@ func TestFieldsThatRaiseNoAlarm(t *testing.T) {
 	s.expectAlarm("plain", "")
 	s.expectAlarm("listed", "")
 
-	s.send(message("flat", "", `{"id":2,"z":1}`), message("plain", "", `{"id":2,"z":1,"__deleted":"false"}`))
+	s.send(message("flat", "", `{"id":2,"n":0,"z":1}`), message("plain", "", `{"id":2,"z":1,"__deleted":"false"}`))
 	for _, name := range []string{"flat", "plain"} {
 		s.expectAlarm(name, `field \"z\"`)
 	}

@@ -59,7 +59,7 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 func (m *Mapper) flattened(s *matched, isChange bool) (Record, error) {
 	r, err := m.plain(s)
 	if isChange {
-		m.isChange, r.Omitted = true, s.omitted
+		m.isChange, m.image, r.Omitted = true, s, s.omitted
 	}
 	return r, err
 }
@@ -69,6 +69,30 @@ func (m *Mapper) TakeIsChange() bool {
 	isChange := m.isChange
 	m.isChange = false
 	return isChange
+}
+
+// TakeUnfilled returns the columns for which Debezium's new row has no field, not even a null one. hasRow is false if no record since its last
+// call had such a row. It leaves out the columns that need no field, and those that IgnoredFields names.
+func (m *Mapper) TakeUnfilled() (columns []int, hasRow bool) {
+	image := m.image
+	if image == nil {
+		return nil, false
+	}
+	m.image = nil
+	ranks := slices.Clone(image.ranks)
+	for _, s := range []*shape{image.shape, m.outer.shape} { // Protobuf leaves out the fields that are null.
+		for i := 0; s != nil && i < len(s.fields); i++ {
+			if b := m.bind(&s.fields[i], s.fields[i].name); b.rank != rankNone {
+				ranks[b.column] = b.rank
+			}
+		}
+	}
+	for i, c := range m.schema.Columns {
+		if ranks[i] == rankNone && !c.Dropped && !m.metadata[i] && !slices.Contains(m.schema.Key, i) && !slices.Contains(m.ignored, c.Name) {
+			columns = append(columns, i)
+		}
+	}
+	return columns, true
 }
 
 // isBareTruncate reports whether a record is a truncate event without its null row images, which Protobuf and some converters leave out.
@@ -170,7 +194,7 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	}
 	r, err := m.plain(s)
 	if after.hasFields() { // MongoDB's documents have any fields.
-		r.Omitted = s.omitted
+		m.image, r.Omitted = s, s.omitted
 	}
 	if err == nil && op == "u" && !stream && !before.isNull() {
 		err = m.sameKey(before)

@@ -62,7 +62,8 @@ type Mapper struct {
 	conventions  bool // values without a schema are written as Debezium writes them
 	wrapper      bool // the shortcut has seen a field that may hold the row
 	unmatched    bool
-	isChange     bool // see TakeIsChange
+	isChange     bool     // see TakeIsChange
+	image        *matched // see TakeUnfilled
 	depth        int
 	budget       int // of Avro values
 	growth       row.Growth

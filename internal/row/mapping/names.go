@@ -118,6 +118,8 @@ type matched struct {
 	hasUnknown bool
 	// omitted is the first field that needs a column and has none: see Record.Omitted.
 	omitted string
+	// shape is nil unless the record has a schema.
+	shape *shape
 }
 
 // get returns the field with a mark; kindAbsent when there is none.
@@ -135,6 +137,7 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		s.columns, s.ranks = make([]datum, len(m.columns)), make([]rank, len(m.columns))
 	}
 	clear(s.ranks)
+	s.shape = d.shape
 	s.has, s.fields, s.filled, s.own, s.hasUnknown, s.omitted = 0, 0, 0, 0, false, ""
 	return m.members(d, func(f *field, name string, v datum) error {
 		b := m.bind(f, name)

@@ -25,7 +25,7 @@ const (
 	// Delimiter separates the fields of the format csv.
 	Delimiter = "delimiter"
 
-	// IgnoredFields lists, with commas, the fields of Debezium's rows that need no column, or is "*" for all.
+	// IgnoredFields lists, with commas, the fields of Debezium's rows that need no column, or has "*" for all. It also lists the columns that need no field.
 	IgnoredFields = "ignored_fields"
 
 	Envelope  = "envelope"
