@@ -32,3 +32,10 @@ type Holder interface {
 	// Release ends the hold for a repository, durably. Errors: NotFound.
 	Release(ctx context.Context, repo string) error
 }
+
+// TopicPinner is a Log whose pins can concern single topics.
+type TopicPinner interface {
+	// PinTopics is Pin for the records of some topics, each after its own Position. It replaces the pins of the holder's last call, and
+	// leaves its pin of the whole log alone.
+	PinTopics(holder string, after map[TopicID]Position)
+}

@@ -19,8 +19,8 @@
 // No history leads across a definition that gives rows other records, such as a rewrite. Either its transaction writes the records for it
 // (rewrite.go), or the new member compares its relation with what the topic has (reconcile.go). sql/schemachange chooses.
 //
-// A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back neither the topic nor the removal of
-// old history. Records that the endpoint does not accept go to a topic of dead letters (deadletters.go). A record has the body and the
+// A webhook's sender (sender.go) reads the publication's topic, so an endpoint that is down holds back only the retention of that
+// topic (holds.go). Records that the endpoint does not accept go to a topic of dead letters (deadletters.go). A record has the body and the
 // headers of its request (request.go).
 //
 // A publication with format = 'iceberg' has an exporter (export.go) instead of a writer. Its tables know their own Positions, so its stored

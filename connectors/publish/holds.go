@@ -48,7 +48,12 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 	}
 	for _, pub := range snap.Publications() {
 		if after, isWaiting := p.findUndelivered(pub); isWaiting {
-			holds = append(holds, views.HistoryHold{Name: pub.Name, After: after})
+			hold := views.HistoryHold{Name: pub.Name, After: after}
+			topic, _ := p.o.Log.Topic(pub.Option("topic"))
+			if queue, exists := snap.ByTopic(topic.ID); exists {
+				hold.Relation = queue.ID
+			}
+			holds = append(holds, hold)
 		}
 	}
 	return holds

@@ -200,6 +200,11 @@ func (b *Broker) Pin(holder string, p log.Position) error {
 	return nil
 }
 
+// PinTopics implements log.TopicPinner. The pins are local to this node, and survive a restart as those of Pin do.
+func (b *Broker) PinTopics(holder string, after map[log.TopicID]log.Position) {
+	b.pins.setTopics(holder, after)
+}
+
 // Unpin implements log.Log. It releases the holder's pin, so that the appends which only that pin keeps can be removed.
 func (b *Broker) Unpin(holder string) { b.pins.remove(holder) }
 

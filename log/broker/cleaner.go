@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -55,7 +56,7 @@ func (c *cleaner) run(ctx context.Context, pass func(context.Context) error) {
 // or take too much space. On a cluster member it also forgets the aborted transactions whose records have expired and are not needed by the
 // member's own readers.
 func (c *cleaner) retentionPass(ctx context.Context) error {
-	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.lowestSequence())
+	c.broker.openTxns.note(c.broker.durable.openTxnsNow(), c.broker.pins.of(log.CatalogTopicID).sequence())
 	c.broker.enforceHoldLimits()
 	if c.broker.member != nil {
 		c.dropExpiredAborted()
@@ -110,8 +111,6 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 	}
 	var moves []event
 	now := c.clock.Now()
-	// kept is the sequence of the newest append that may expire. The pins of backups do not count, because they keep only the files.
-	kept := c.broker.removableThroughAt(c.broker.pins.lowestExceptBackups())
 	history := c.broker.History()
 	for _, t := range c.broker.Topics() {
 		deletes, compacts := t.Cleanup()
@@ -120,6 +119,8 @@ func (c *cleaner) applyRetention(ctx context.Context, compacted bool) error {
 		if !mayLoseSegments || compacts != compacted || t.ID == log.CatalogTopicID {
 			continue
 		}
+		// kept is the sequence of the newest append that may expire. The pins of backups do not count, because they keep only the files.
+		kept := c.broker.removableBehind(c.broker.pins.lowest(pinScope{topic: t.ID, withoutBackups: true}))
 		expired := c.broker.expiryFunc(&t, now, &history, kept)
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
@@ -238,25 +239,26 @@ func (b *Broker) firstRetainedOffset(age, size int64, infos []segment.Info, now 
 // hasRemovableFiles reports whether a checkpoint could remove files: those of a dropped topic, or segments wholly below their partition's start.
 func (c *cleaner) hasRemovableFiles() bool {
 	d := c.broker.durable
-	kept := c.broker.removableThrough()
-	pinned := c.broker.pins.lowestSequence()
 	starts := c.broker.removableBelow()
+	// oldest has, by topic, the sequence of the last append of the oldest segment that ends at or below its partition's start offset.
+	oldest := map[log.TopicID]uint64{}
 	d.mu.RLock()
-	defer d.mu.RUnlock()
-	// A dropped topic's files may go once no pin precedes the drop. The list is ordered, so testing the oldest drop is enough.
-	if dropped := d.mu.state.dropped; len(dropped) > 0 && dropped[0].at.Sequence <= pinned {
-		return true
-	}
+	dropped := slices.Clone(d.mu.state.dropped)
 	for p, v := range d.mu.partitions {
 		if v.store == nil || starts[p] == 0 {
 			continue
 		}
-		// Only the oldest segment is tested. It must end at or below the start offset, and have no append that a pin needs.
-		if infos, _ := v.store.Segments(); len(infos) > 0 && infos[0].Next <= starts[p] && infos[0].Last <= kept {
+		if infos, _ := v.store.Segments(); len(infos) > 0 && infos[0].Next <= starts[p] {
+			oldest[p.Topic] = min(infos[0].Last, cmp.Or(oldest[p.Topic], math.MaxUint64))
+		}
+	}
+	d.mu.RUnlock()
+	for topic, last := range oldest {
+		if last <= c.broker.removableThrough(topic) {
 			return true
 		}
 	}
-	return false
+	return slices.ContainsFunc(dropped, c.broker.pins.havePassed)
 }
 
 // hasManyOpenFiles reports whether segments use so many file descriptors that the process may soon run out.
@@ -269,33 +271,31 @@ func (c *cleaner) hasManyOpenFiles() bool {
 	return open > c.broker.opts.openFiles
 }
 
-// lowestSequence returns the sequence of the lowest pin, after which some reader has yet to read the log. It is math.MaxUint64 if there is no pin.
-func (p *pins) lowestSequence() uint64 {
-	if lowest, pinned := p.lowest(); pinned {
-		return lowest.Sequence
-	}
-	return math.MaxUint64
+// havePassed reports whether the files of a dropped topic may go, because none of its pins precedes the drop.
+func (p *pins) havePassed(d droppedTopic) bool { return d.at.Sequence <= p.of(d.topic.ID).sequence() }
+
+// removableThrough returns the sequence of the newest append whose records a topic may lose, because no holder of a pin (log.Log.Pin) still needs
+// them. That may lie before the lowest pin: a Kafka transaction's records take effect when it commits, so the holder needs the transactions that
+// were open at its pin.
+func (b *Broker) removableThrough(topic log.TopicID) uint64 {
+	return b.removableBehind(b.pins.of(topic))
 }
 
-// removableThrough returns the sequence of the newest append that may be removed, because no holder of a pin (log.Log.Pin) still needs its records.
-// That may lie before the lowest pin: a Kafka transaction's records take effect when it commits, so the holder needs the transactions that
-// were open at its pin.
-func (b *Broker) removableThrough() uint64 { return b.removableThroughAt(b.pins.lowest()) }
+// removableBehind is settledAt for a pin, and math.MaxUint64 if there is none.
+func (b *Broker) removableBehind(p pin) uint64 {
+	if p.holder == "" {
+		return math.MaxUint64
+	}
+	return b.settledAt(p.at)
+}
 
 // settledAt returns the sequence of the newest append that a reader of the log does not need once it has read through the Position at. The result
 // is below that Position if a Kafka transaction was open there, because the reader needs the transaction's records when it commits.
-func (b *Broker) settledAt(at log.Position) uint64 { return b.removableThroughAt(at, true) }
-
-// removableThroughAt returns the sequence of the newest append that a reader does not need once it has read through the Position pin. It allows
-// for the Kafka transactions that were open at pin. If pinned is false, there is no such reader, and the result is math.MaxUint64.
-func (b *Broker) removableThroughAt(pin log.Position, pinned bool) uint64 {
-	if !pinned {
-		return math.MaxUint64
-	}
-	kept := pin.Sequence
+func (b *Broker) settledAt(at log.Position) uint64 {
+	kept := at.Sequence
 	b.durable.mu.RLock()
 	// A restore clears the transactional ids. If the pin precedes a restore, transactions may have been open at it even though no id is known.
-	txns := len(b.durable.mu.state.txns) > 0 || pin.Epoch < b.durable.mu.state.epoch
+	txns := len(b.durable.mu.state.txns) > 0 || at.Epoch < b.durable.mu.state.epoch
 	b.durable.mu.RUnlock()
 	// Without transactions, the reader needs nothing at or before its pin. A pin at sequence 0 keeps the whole log anyway.
 	if !txns || kept == 0 {

@@ -113,7 +113,7 @@ func (c *cleaner) compactPartition(ctx context.Context, t *log.Topic, p log.Part
 		return err
 	}
 	// kept is the sequence of the newest append that compaction may touch. The readers that have pinned the log still need the later ones.
-	kept := c.broker.removableThrough()
+	kept := c.broker.removableThrough(t.ID)
 	// The catalog topic is compacted only up to the Position that Options.Cut allows, and not past the drop of a topic that still has files.
 	if t.ID == log.CatalogTopicID {
 		kept = min(kept, c.broker.settledAt(c.broker.opts.Cut(t.ID)), c.broker.durable.beforeDropped())

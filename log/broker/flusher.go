@@ -57,7 +57,7 @@ type flusher struct {
 	budget           *budget
 	pins             *pins
 	keys             *keyIndex
-	removableThrough func() uint64                  // the sequence of the newest append that no pin needs
+	removableThrough func(log.TopicID) uint64       // the sequence of the newest append that no pin of a topic needs
 	removable        func() map[log.Partition]int64 // the offset below which each partition's files may be deleted
 	// release tells the journal that a checkpoint is durable. It returns functions that delete the journal files which it makes obsolete.
 	release func(*checkpoint) (remove []func() error)

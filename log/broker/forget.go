@@ -45,11 +45,11 @@ func (c *cleaner) dropExpiredAborted() {
 }
 
 // startsAtLowestPin returns the offset below which no reader needs each partition's records. On a single node that is the partition's start offset.
-// On a cluster member it is the start offset as of the lowest Position that a reader other than a backup has pinned. The leader moves start offsets
+// On a cluster member it is the start offset as of the lowest Position at which a reader other than a backup has pinned the whole log. The leader moves start offsets
 // without regard to this member's readers, which may lag. A table or stream that was declared before a move still reads the records below the new
 // start.
 func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
-	pin, pinned := b.pins.lowestExceptBackups()
+	pin := b.pins.lowest(pinScope{withoutBackups: true})
 	d := b.durable
 	d.mu.RLock()
 	defer d.mu.RUnlock()
@@ -59,7 +59,7 @@ func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 			starts[p] = ps.start
 		}
 	}
-	if b.member == nil || !pinned {
+	if b.member == nil || pin.holder == "" {
 		return starts
 	}
 	// The loop undoes the moves of start offsets that came after the pin, newest first. The map ahead has the partitions whose last move before the
@@ -67,7 +67,7 @@ func (b *Broker) startsAtLowestPin() map[log.Partition]int64 {
 	ahead := map[log.Partition]bool{}
 	for _, m := range slices.Backward(d.mu.state.history.Moves) {
 		switch {
-		case m.After > pin.Sequence:
+		case m.After > pin.sequence():
 			ahead[m.Partition] = true
 			delete(starts, m.Partition)
 		// All later moves are undone, and no partition still needs an earlier one. The older history can be skipped.

@@ -44,7 +44,7 @@ func (b *Broker) Holds() (holds []log.Hold) {
 		if !ok {
 			continue
 		}
-		h := log.Hold{Repo: repo, After: pins[holder], Bytes: b.heldBytes(pins[holder].Sequence)}
+		h := log.Hold{Repo: repo, After: pins[holder], Bytes: b.heldBytes(pin{holder, pins[holder]})}
 		// Since is the commit time of the first append after the pin. It stays zero if there is no such append, or its time is unknown.
 		h.Since, _ = b.TimeOf(log.Position{Sequence: h.After.Sequence + 1})
 		holds = append(holds, h)
@@ -52,9 +52,9 @@ func (b *Broker) Holds() (holds []log.Hold) {
 	return holds
 }
 
-// heldBytes is the size of the expired segments and dropped topics that a pin at a sequence keeps from being removed.
-func (b *Broker) heldBytes(pin uint64) (n int64) {
-	for _, u := range b.usage("", pin, pin) {
+// heldBytes is the size of the expired segments and dropped topics that a pin keeps from being removed.
+func (b *Broker) heldBytes(p pin) (n int64) {
+	for _, u := range b.usage(func(log.TopicID) (pin, uint64) { return p, p.sequence() }) {
 		n += u.Held
 	}
 	return n

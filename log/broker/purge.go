@@ -72,8 +72,8 @@ func (b *Broker) PurgeRecords(ctx context.Context, p log.Partition, below int64,
 	}
 	last := infos[len(infos)-1]
 	// Unlike compaction, a purge need not wait for the transactions that were open at the lowest pin, because they lose no record.
-	if last.Last > b.pins.lowestSequence() {
-		return errs.New(errs.Conflict, "%s has yet to read the records", b.pins.lowestHolder())
+	if pin := b.pins.of(p.Topic); last.Last > pin.sequence() {
+		return errs.New(errs.Conflict, "%s has yet to read the records", pin.describe())
 	}
 	if err := b.beforeRemoval(ctx, p, last.Next); err != nil {
 		return err
@@ -137,23 +137,19 @@ func (b *Broker) Sweep(ctx context.Context, topics ...log.TopicID) error {
 		return err
 	}
 	b.durable.mu.RLock()
-	kept := slices.ContainsFunc(b.durable.mu.state.dropped, func(d droppedTopic) bool { return slices.Contains(topics, d.topic.ID) })
-	b.durable.mu.RUnlock()
-	if kept {
-		return errs.New(errs.Conflict, "%s keeps the dropped topic", b.pins.lowestHolder())
+	defer b.durable.mu.RUnlock()
+	for _, d := range b.durable.mu.state.dropped {
+		if slices.Contains(topics, d.topic.ID) {
+			return errs.New(errs.Conflict, "%s keeps the dropped topic", b.pins.of(d.topic.ID).describe())
+		}
 	}
 	return nil
 }
 
-// lowestHolder describes, for an error message, the reader that has pinned the oldest Position of the log.
-func (p *pins) lowestHolder() string {
-	lowest, _ := p.lowest()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for holder, at := range p.mu.byHolder {
-		if name, backup := strings.CutPrefix(holder, log.HoldPrefix); at == lowest && backup {
-			return "the next backup to " + name
-		}
+// describe names the holder for an error message.
+func (p pin) describe() string {
+	if name, isBackup := strings.CutPrefix(p.holder, log.HoldPrefix); isBackup {
+		return "the next backup to " + name
 	}
 	return "a checkpoint or a publication"
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"maps"
+	"math"
 	"strings"
 	"sync"
 
@@ -12,7 +13,10 @@ import (
 // This file has two small registries of the broker: the pins, by which readers keep the log after a Position from being removed, and the
 // ids that are handed out to idempotent producers.
 
-// pins has the Position of each holder of a pin (log.Log.Pin). The log keeps every append after the lowest one.
+// topicSeparator stands between a holder and a topic's id in the name of a pin that concerns only that topic.
+const topicSeparator = "\x00"
+
+// pins has the Position of each holder of a pin (log.Log.Pin). A topic keeps every append after the lowest one that concerns it.
 type pins struct {
 	mu struct {
 		sync.Mutex
@@ -38,6 +42,15 @@ func (p *pins) remove(holder string) {
 	delete(p.mu.byHolder, holder)
 }
 
+func (p *pins) setTopics(holder string, after map[log.TopicID]log.Position) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	maps.DeleteFunc(p.mu.byHolder, func(name string, _ log.Position) bool { return strings.HasPrefix(name, holder+topicSeparator) })
+	for topic, at := range after {
+		p.mu.byHolder[holder+topicSeparator+topic.String()] = at
+	}
+}
+
 func (p *pins) all() map[string]log.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -51,26 +64,46 @@ func (p *pins) persistent() map[string]log.Position {
 	return all
 }
 
-// lowest returns the oldest pinned Position. ok is false if there is no pin.
-func (p *pins) lowest() (lowest log.Position, ok bool) { return p.lowestOf(true) }
+// pinScope selects pins.
+type pinScope struct {
+	// topic adds the pins of one topic to those of the whole log, unless it is zero. All pins concern the catalog, which defines the topics.
+	topic          log.TopicID
+	withoutBackups bool
+}
 
-// lowestExceptBackups returns the oldest Position that a reader other than a backup has pinned. ok is false if there is none.
-func (p *pins) lowestExceptBackups() (lowest log.Position, ok bool) { return p.lowestOf(false) }
+// pin is the oldest of some pins. Its holder is "" if there is none.
+type pin struct {
+	holder string
+	at     log.Position
+}
 
-// lowestOf returns the oldest pinned Position. It counts the pins of backups only if the parameter holds is true.
-func (p *pins) lowestOf(holds bool) (lowest log.Position, ok bool) {
+// sequence returns the sequence after which the holder has yet to read the log, or math.MaxUint64 if there is none.
+func (p pin) sequence() uint64 {
+	if p.holder == "" {
+		return math.MaxUint64
+	}
+	return p.at.Sequence
+}
+
+// lowest returns the oldest pin of a scope.
+func (p *pins) lowest(scope pinScope) (lowest pin) {
+	wanted := scope.topic.String()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for holder, at := range p.mu.byHolder {
-		if !holds && strings.HasPrefix(holder, log.HoldPrefix) {
+	for name, at := range p.mu.byHolder {
+		holder, topic, isOfTopic := strings.Cut(name, topicSeparator)
+		if isOfTopic && topic != wanted && scope.topic != log.CatalogTopicID || scope.withoutBackups && strings.HasPrefix(holder, log.HoldPrefix) {
 			continue
 		}
-		if !ok || at.Less(lowest) {
-			lowest, ok = at, true
+		if lowest.holder == "" || at.Less(lowest.at) || at == lowest.at && holder < lowest.holder {
+			lowest = pin{holder, at}
 		}
 	}
-	return lowest, ok
+	return lowest
 }
+
+// of returns the oldest pin that concerns a topic.
+func (p *pins) of(topic log.TopicID) pin { return p.lowest(pinScope{topic: topic}) }
 
 // producerBlock is how many producer ids are reserved with one write to the journal. The unused ids of a block are skipped after a restart or a
 // change of leader.

@@ -20,10 +20,9 @@ import (
 // retire detaches and returns the segments that are below their partition's start offset and that no reader has pinned. It does not delete their
 // files. If the process ends before the next snapshot, recovery moves the start offsets again.
 func (f *flusher) retire() (gone segment.Retired) {
-	starts, kept := f.removable(), f.removableThrough()
-	for p, start := range starts {
+	for p, start := range f.removable() {
 		if store := f.stores[p]; store != nil && start > 0 {
-			gone = append(gone, store.Retire(start, kept)...)
+			gone = append(gone, store.Retire(start, f.removableThrough(p.Topic))...)
 		}
 	}
 	if len(gone) > 0 {
@@ -35,9 +34,8 @@ func (f *flusher) retire() (gone segment.Retired) {
 // purgeableTopics returns the dropped topics whose files may be deleted, because no reader has pinned a Position before the drop.
 func (f *flusher) purgeableTopics(c *checkpoint) map[log.TopicID]bool {
 	gone := map[log.TopicID]bool{}
-	lowest, pinned := f.pins.lowest()
 	for _, d := range c.dropped {
-		if !pinned || d.at.Sequence <= lowest.Sequence {
+		if f.pins.havePassed(d) {
 			gone[d.topic.ID] = true
 		}
 	}

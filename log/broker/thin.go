@@ -45,7 +45,8 @@ func (c *cleaner) pruneCommitIndex(ctx context.Context) error {
 		}
 		*t = pruneProgress{next: 1, seen: removals}
 	}
-	left := liveAppendChecker{durable: b.durable, limit: min(b.removableThrough(), b.durable.flushedTo()), known: map[log.Partition]gap{}}
+	// The pin of a single topic keeps its segments, and so their appends.
+	left := liveAppendChecker{durable: b.durable, limit: min(b.removableThrough(log.TopicID{}), b.durable.flushedTo()), known: map[log.Partition]gap{}}
 	for range pruneFilesPerPass {
 		thinned, next, err := b.commits.Thin(t.next, func(c commits.Commit) (bool, error) {
 			if err := ctx.Err(); err != nil {

@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -60,21 +59,19 @@ type Usage struct {
 
 // Usage returns the size on disk of each topic, including the dropped topics that still have files.
 func (b *Broker) Usage() []Usage {
-	pins, holder := b.pins.all(), ""
-	for _, name := range slices.Sorted(maps.Keys(pins)) {
-		if holder == "" || pins[name].Less(pins[holder]) {
-			holder = name
-		}
-	}
-	return b.usage(holder, b.removableThrough(), b.pins.lowestSequence())
+	return b.usage(func(topic log.TopicID) (pin, uint64) {
+		lowest := b.pins.of(topic)
+		return lowest, b.removableBehind(lowest)
+	})
 }
 
-// usage returns the size on disk of each topic. In Usage.Held it counts the expired segments that have an append with a sequence above the
-// parameter kept, and the topics that were dropped at a sequence above the parameter pinned.
-func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
+// usage returns the size on disk of each topic. pinOf returns a topic's pin, and the sequence of the newest append that may be removed.
+// Usage.Held counts the expired segments that have a later append, and the topics that were dropped after the pin.
+func (b *Broker) usage(pinOf func(log.TopicID) (_ pin, kept uint64)) (all []Usage) {
 	now, history := b.opts.Clock.Now(), b.History()
 	for _, t := range b.Topics() {
 		u := Usage{Topic: t}
+		pin, kept := pinOf(t.ID)
 		expired := b.expiryFunc(&t, now, &history, math.MaxUint64) // what would expire without any pin
 		for i := range t.Partitions {
 			p := log.Partition{Topic: t.ID, Index: i}
@@ -88,7 +85,7 @@ func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 			for _, s := range infos {
 				u.Bytes += s.Size
 				if s.Next <= start && s.Last > kept {
-					u.Held, u.Holder = u.Held+s.Size, holder
+					u.Held, u.Holder = u.Held+s.Size, pin.holder
 				}
 			}
 		}
@@ -102,8 +99,8 @@ func (b *Broker) usage(holder string, kept, pinned uint64) (all []Usage) {
 		for i := range d.topic.Partitions {
 			u.Bytes += b.Size(log.Partition{Topic: d.topic.ID, Index: i})
 		}
-		if d.at.Sequence > pinned {
-			u.Held, u.Holder = u.Bytes, holder
+		if pin, _ := pinOf(d.topic.ID); d.at.Sequence > pin.sequence() {
+			u.Held, u.Holder = u.Bytes, pin.holder
 		}
 		all = append(all, u)
 	}

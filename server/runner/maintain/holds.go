@@ -153,18 +153,38 @@ func (c *source) retainFrom(p log.Position) error {
 	holds := o.Holders.Find(views.LogRecords, 0)
 	var failed error
 	for _, name := range o.Holders.Names(views.LogRecords) {
-		i := slices.IndexFunc(holds, func(h views.HistoryHold) bool { return h.Holder == name })
-		if i < 0 {
-			o.Log.Unpin(name)
-			continue
-		}
 		// Only a failure to retain the records for the views' replay is returned. Any other consumer finds out that its Position is gone when it
 		// reads from there.
-		if err := o.Log.Pin(name, holds[i].After); name == viewsHolder {
+		if err := c.pin(name, holds); name == viewsHolder {
 			failed = err
 		}
 	}
 	return failed
+}
+
+// pin passes one holder's holds on to the log. A hold on one relation keeps only that relation's topic. The oldest hold comes first.
+func (c *source) pin(holder string, holds []views.HistoryHold) error {
+	pinner, pinsTopics := c.o.Log.(log.TopicPinner)
+	snap, topics := c.o.Catalog.Current(), map[log.TopicID]log.Position{}
+	var whole *log.Position
+	for _, h := range slices.Backward(holds) {
+		if h.Holder != holder {
+			continue
+		}
+		if h.Relation == 0 || !pinsTopics {
+			whole = &h.After
+		} else if rel, exists := snap.ByID(h.Relation); exists {
+			topics[rel.Topic] = h.After
+		}
+	}
+	if pinsTopics {
+		pinner.PinTopics(holder, topics)
+	}
+	if whole != nil {
+		return c.o.Log.Pin(holder, *whole)
+	}
+	c.o.Log.Unpin(holder)
+	return nil
 }
 
 // reclaimableSpace tracks disk space that nobody needs any more, but that is freed only when another tick is applied. An idle server
