@@ -72,20 +72,32 @@ func (s *Changer) Lock(ctx context.Context) error {
 
 // defineShared starts records that may be made beside those of other transactions.
 func (s *Changer) defineShared(ctx context.Context) (*definer, error) {
-	return s.lockCatalog(ctx, false)
+	return s.lockCatalog(ctx, onObjects)
 }
 
 // defineAlone starts records that depend on the whole catalog.
-func (s *Changer) defineAlone(ctx context.Context) (*definer, error) { return s.lockCatalog(ctx, true) }
+func (s *Changer) defineAlone(ctx context.Context) (*definer, error) {
+	return s.lockCatalog(ctx, onCatalog)
+}
 
-func (s *Changer) lockCatalog(ctx context.Context, alone bool) (*definer, error) {
+// dependence says what a statement's records may depend on, and so which other definitions it waits for.
+type dependence uint8
+
+const (
+	onObjects dependence = iota
+	onDatabase
+	onCatalog
+)
+
+func (s *Changer) lockCatalog(ctx context.Context, depends dependence) (*definer, error) {
 	if s.session.ReadOnly() {
 		return nil, errs.SQL(codes.ReadOnlySQLTransaction, "cannot execute DDL in a read-only transaction")
 	}
-	if err := s.lockDefinition(ctx, catalogLock, alone); err != nil {
+	// In this order a waiting statement holds nothing that an open transaction of its database may come to need.
+	if err := s.lockDefinition(ctx, databaseLock(s.session.Database()), depends >= onDatabase); err != nil {
 		return nil, err
 	}
-	if err := s.lockDefinition(ctx, databaseLock(s.session.Database()), false); err != nil {
+	if err := s.lockDefinition(ctx, catalogLock, depends == onCatalog); err != nil {
 		return nil, err
 	}
 	if _, err := s.db.o.Sequencer.AwaitAllApplied(ctx); err != nil {

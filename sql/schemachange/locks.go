@@ -20,10 +20,11 @@ import (
 
 // A definition takes three kinds of locks, in this order, and keeps them until its transaction has ended:
 //
-//  1. The catalog lock. Most statements share it. Those that may concern any relation, such as CREATE PUBLICATION, take it alone.
+//  1. The lock of its database, and the catalog lock. Most statements share both. Those that may concern any relation of the database, such as
+//     CREATE PUBLICATION, take the first alone, and those that may concern any relation at all take both alone.
 //  2. PostgreSQL's lock of each table that it changes, which orders it among the table's readers and writers.
 //  3. A lock of each object that it changes or comes to depend on, and of each name that it takes. These order it among other definitions.
-//     Its database counts as such an object, and so do types and roles (uses.go).
+//     Types and roles count as such objects (uses.go).
 //
 // definer.add takes whatever a record needs, so a statement only asks for the table locks that it needs earlier or in another mode. A
 // statement is planned before it has any lock. It fails with ErrStale if a lock was held by a commit that its plan has not seen.
@@ -36,6 +37,7 @@ const (
 	catalogLock    = "catalog"
 	rolesLock      = "roles"
 	privilegesLock = "privileges"
+	exportsLock    = "exports"
 )
 
 func objectLock(id delta.RelationID) string { return fmt.Sprint("object ", id) }
@@ -43,8 +45,10 @@ func objectLock(id delta.RelationID) string { return fmt.Sprint("object ", id) }
 // shapeLock is shared by the definitions that come to depend on a relation or a type, and taken alone by a change that could break them.
 func shapeLock(id delta.RelationID) string { return fmt.Sprint("shape ", id) }
 
-// databaseLock is shared by all definitions in a database, and taken alone to drop it.
+// databaseLock is shared by all definitions in a database, and taken alone to drop it or to define a publication.
 func databaseLock(id delta.RelationID) string { return fmt.Sprint("database ", id) }
+
+func topicLock(name string) string { return "topic " + name }
 
 func schemaLock(database delta.RelationID, schema string) string {
 	return fmt.Sprintf("schema %d %q", cmp.Or(database, catalog.DatabaseID), schema)
@@ -217,7 +221,7 @@ func (l definitionLocks) addName(database delta.RelationID, schema, name string)
 // addNames locks the names that a record takes. A name that it gives up stays taken for others until it commits.
 func (l definitionLocks) addNames(snap *catalog.Snapshot, before *catalog.Relation, r *catalog.Record) {
 	if r.Topic != nil && (before == nil || before.TopicName != r.Topic.Name) {
-		l["topic "+r.Topic.Name] = true
+		l[topicLock(r.Topic.Name)] = true
 	}
 	switch {
 	case r.Namespace != nil:

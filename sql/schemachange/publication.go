@@ -48,7 +48,7 @@ func (s *Changer) ownPublication(name string) (*catalog.Publication, error) {
 
 // definePublication is CREATE and ALTER PUBLICATION.
 func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublication) error {
-	d, err := s.defineAlone(ctx)
+	d, err := s.lockCatalog(ctx, onDatabase)
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,41 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 	if !restart && (slices.ContainsFunc(catalog.RecordOptions, changed) || !maps.Equal(p.Selections, old.Selections)) {
 		d.sendCommitted(ctx, s.snapshot().MembersOf(&p))
 	}
-	return d.setMembers(ctx, &p, relations, restart)
+	if err := d.setMembers(ctx, &p, relations, restart); err != nil {
+		return err
+	}
+	return d.lockTargets(&p)
+}
+
+// lockTargets orders a publication among the definitions of other databases, which share the topics and the Iceberg tables with its own. Two
+// definitions that would close a loop together meet too, because one of them changes or writes to a relation that feeds the other.
+func (d *definer) lockTargets(p *catalog.Publication) error {
+	snap, needs, upstream := d.s.snapshot(), definitionLocks{}, map[delta.RelationID]bool{}
+	topics := []string{p.Options["dead_letter_topic"]}
+	if p.Endpoint != "" {
+		topics = append(topics, p.Option("topic"))
+	}
+	for _, m := range snap.MembersOf(p) {
+		const noTopic, routed = "\x00", true
+		feeds(snap, noTopic, m.Relation, routed, upstream)
+		topics = append(topics, m.Topic)
+	}
+	for id := range upstream {
+		needs.share(objectLock(id))
+	}
+	for _, name := range topics {
+		if name == "" {
+			continue
+		}
+		needs[topicLock(name)] = true
+		if rel := d.topicRelation(name); rel != nil {
+			needs[objectLock(rel.ID)] = true
+		}
+	}
+	if p.Exports() {
+		needs[exportsLock] = true
+	}
+	return d.take(needs)
 }
 
 // defineRecords gives a publication the row filters and column lists of a statement, and checks the options that name columns.
@@ -245,7 +279,7 @@ func inAllTables(r *catalog.Relation) bool {
 
 // dropPublications is DROP PUBLICATION. The topics stay.
 func (s *Changer) dropPublications(ctx context.Context, st *plan.DropPublication) error {
-	d, err := s.defineAlone(ctx)
+	d, err := s.lockCatalog(ctx, onDatabase)
 	if err != nil {
 		return err
 	}
