@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,7 +13,7 @@ const feedPrefix = "feed_"
 
 // publish creates a feed.
 func (m *migration) publish(subject string, form int) error {
-	format := []string{"debezium", "json"}[form%2]
+	format := []string{"debezium", "json", "avro", "protobuf"}[form%4]
 	name := feedPrefix + m.source.next() + "_" + format
 	return m.execute(fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE @ WITH (topic = '%[1]s', format = '%s')", name, format), subject, false)
 }
@@ -90,19 +89,34 @@ func (p *pipelineInspection) checkFeed(name string, o *object) error {
 	if err != nil {
 		return err
 	}
-	c := feedConsumer{isDebezium: strings.HasSuffix(name, "debezium"), isOfEvents: o == p.objects["keyed"], columns: comparedColumns(o)}
+	format := name[strings.LastIndex(name, "_")+1:]
+	c := feedConsumer{isOfEvents: o == p.objects["keyed"], columns: comparedColumns(o)}
+	if format == "avro" || format == "protobuf" { // They have a composite in other forms than JSON.
+		c.columns = slices.DeleteFunc(c.columns, func(role string) bool { return role == "spot" })
+	}
+	decoder := newFeedDecoder(p, format)
 	return eventually(func() error {
 		status, err := p.read("SELECT state, error, options FROM miracledb_publications WHERE name = '" + name + "'")
 		if err != nil || strings.Contains(status[0]["options"], "enabled=false") { // On a follower the state does not say so.
 			return p.judge("the state of a publication", err)
 		}
+		if strings.Contains(status[0]["error"], "which is incompatible with the type") { // A schema's field cannot follow every change of type.
+			return nil
+		}
 		records, err := p.read("SELECT _key::text AS key, _value::text AS value FROM " + name + " ORDER BY _offset")
 		if err != nil && stateOf(err) != "42P01" { // The topic may be created with its first record.
 			return p.judge("reading "+name, err)
 		}
-		got, err := c.addUp(records)
-		if difference := describeDifference(got, c.bagOf(want)); err != nil || difference != "" {
-			return violation("a feed adds up", "%s of %s: %s (%v); %v", name, o.qualifiedName(), difference, err, status)
+		changes, err := decoder.decode(records)
+		if err != nil {
+			return violation("a feed adds up", "%s of %s: %v", name, o.qualifiedName(), err)
+		}
+		// Only Debezium's format has the old rows.
+		for _, byImages := range slices.Compact([]bool{false, format == "debezium"}) {
+			got, err := c.addUp(changes, byImages)
+			if difference := describeDifference(got, c.bagOf(want)); err != nil || difference != "" {
+				return violation("a feed adds up", "%s of %s (by images: %t): %s (%v); %v", name, o.qualifiedName(), byImages, difference, err, status)
+			}
 		}
 		return nil
 	})
@@ -123,9 +137,8 @@ func comparedColumns(o *object) (roles []string) {
 	return roles
 }
 
-// feedConsumer keeps the last record of each key, as compaction does. Records without a key add and remove rows.
+// feedConsumer adds up the changes of a feed.
 type feedConsumer struct {
-	isDebezium bool
 	// isOfEvents says that the records of a key do not replace each other.
 	isOfEvents bool
 	columns    []string
@@ -145,21 +158,12 @@ func (c feedConsumer) bagOf(rows []row) bag {
 	return b
 }
 
-func (c feedConsumer) addUp(records []row) (bag, error) {
+// addUp keeps the last record of each key, as compaction does. Records without a key remove their old row and add their new one, and with
+// byImages all records do.
+func (c feedConsumer) addUp(changes []feedChange, byImages bool) (bag, error) {
 	byKey, keyless := map[string]row{}, bag{}
-	for offset, record := range records {
-		var change struct{ Before, After row }
-		var value any = &change.After
-		if c.isDebezium {
-			value = &change
-		}
-		if text, hasValue := record["value"]; hasValue {
-			if err := json.Unmarshal([]byte(text), value); err != nil {
-				return nil, err
-			}
-		}
-		key, hasKey := record["key"]
-		hasKey = hasKey && !c.isOfEvents
+	for offset, change := range changes {
+		key, hasKey := change.key, change.hasKey && !c.isOfEvents && !byImages
 		switch {
 		case hasKey && change.After == nil:
 			delete(byKey, key)
