@@ -18,6 +18,7 @@ func TestMiracleDBSubscribesToMiracleDB(t *testing.T) {
 	stop := load(t, p.DSN())
 	c := nodetest.Start(t).Connect(t)
 	nodetest.Exec(t, c, "CREATE SUBSCRIPTION sub CONNECTION "+sql.Literal(p.DSN())+" PUBLICATION pub WITH (allow_inexact)") // for the composite
+	nodetest.Eventually(t, c, "SELECT DISTINCT table_state FROM miracledb_subscriptions", "ready")
 	advances := func() {
 		t.Helper()
 		nodetest.Eventually(t, c, "SELECT count(*) > 50 + "+nodetest.Text(t, c, "SELECT count(*) FROM clicks")+" FROM clicks", "t")
@@ -28,7 +29,10 @@ func TestMiracleDBSubscribesToMiracleDB(t *testing.T) {
 	advances()
 	source = p.Connect(t)
 	nodetest.Exec(t, source, fmt.Sprintf(wideRow, 2), "ALTER TABLE pairs ADD w int DEFAULT 4", "ALTER TABLE pairs ALTER v TYPE bigint USING b * 1e10",
-		"CREATE OR REPLACE MATERIALIZED VIEW cities AS SELECT city, sum(cents) AS cents, count(*) AS n FROM orders GROUP BY city", "SELECT remove_events('clicks', 'n < 100')")
+		"CREATE OR REPLACE MATERIALIZED VIEW cities AS SELECT city, sum(cents) AS cents, count(*) AS n FROM orders GROUP BY city")
+	if !nodetest.OverKafka() {
+		nodetest.Exec(t, source, "SELECT remove_events('clicks', 'n < 100')")
+	}
 	advances()
 	stop()
 	for _, name := range append([]string{"orders", "wide", "pairs"}, shopRelations...) {

@@ -180,7 +180,9 @@ func TestViewsArriveThroughKillsOfBothSides(t *testing.T) {
 	s.connect(t)
 	s.awaitChecks(t)
 	c := p.Await(t).Connect(t)
-	nodetest.Exec(t, c, "SELECT reprocess('cities')")
+	if !nodetest.OverKafka() {
+		nodetest.Exec(t, c, "SELECT reprocess('cities')")
+	}
 	s.awaitChecks(t)
 	stop()
 	s.equals(t, c, shopRelations...)
@@ -216,6 +218,14 @@ const (
 		'glad', ('a "b"', NULL), 7); INSERT INTO wide (id) VALUES (-%[1]d)`
 )
 
+// keyedBy returns the options of a keyed stream, or of a plain one over Kafka, which has no keyed streams.
+func keyedBy(column string) string {
+	if nodetest.OverKafka() {
+		return "WITH (append_only)"
+	}
+	return "WITH (append_only, key = '" + column + "')"
+}
+
 func TestEveryKindOfRelationArrives(t *testing.T) {
 	t.Parallel()
 	for name, options := range map[string]string{"text": "", "binary": "WITH (binary, streaming)"} {
@@ -225,7 +235,7 @@ func TestEveryKindOfRelationArrives(t *testing.T) {
 			c := server.Connect(t)
 			nodetest.Exec(t, c, types, "CREATE TABLE "+wide, "CREATE TABLE bag (n int)", "CREATE TABLE users (id int PRIMARY KEY, email text UNIQUE)",
 				"CREATE TABLE parcels (parcel text, step text, secret text) WITH (append_only)",
-				"CREATE TABLE ledger (account text, cents int) WITH (append_only, key = 'account')",
+				"CREATE TABLE ledger (account text, cents int) "+keyedBy("account"),
 				"CREATE VIEW notices AS SELECT upper(parcel) AS parcel FROM parcels WHERE step = 'shipped'",
 				"CREATE MATERIALIZED VIEW large AS SELECT account, cents FROM ledger WHERE cents > 5",
 				"CREATE MATERIALIZED VIEW ranks AS SELECT email, row_number() OVER (ORDER BY email) AS rank FROM users",
@@ -292,13 +302,16 @@ func TestSubscriberAddsUpAfterMigrations(t *testing.T) {
 			c := server.Connect(t)
 			nodetest.Exec(t, c, types, "CREATE TABLE items (id int PRIMARY KEY, price int, m mood)", "INSERT INTO items SELECT i, i, 'sad' FROM generate_series(1, 9) i",
 				"CREATE TABLE "+parts, "INSERT INTO parts VALUES (1, 1)", "CREATE TABLE plans (id int PRIMARY KEY, name text)", "INSERT INTO plans VALUES (1, 'free'), (2, 'trial')",
-				"CREATE TABLE events (who text, n int) WITH (append_only, key = 'who')", "INSERT INTO events VALUES ('ann', 1), ('bob', 2), ('bob', 3)",
+				"CREATE TABLE events (who text, n int) "+keyedBy("who"), "INSERT INTO events VALUES ('ann', 1), ('bob', 2), ('bob', 3)",
 				"CREATE MATERIALIZED VIEW sums AS SELECT id % 3 AS k, sum(price) AS price FROM items GROUP BY 1", "CREATE PUBLICATION pub FOR TABLE items, parts, plans, events, sums")
 			s := startSubscriber(t, "")
 			s.create(t, "items (id int PRIMARY KEY, price int, m text)", parts, "plans (id int PRIMARY KEY, name text)", "events (who text, n int)", "sums (k int PRIMARY KEY, price bigint)")
 			s.subscribe(t, server.DSN(), "")
 			s.awaitCopies(t)
 			for _, m := range migrations {
+				if nodetest.OverKafka() && strings.HasPrefix(m.publisher, "SELECT") { // Nothing is erased or removed from a Kafka cluster.
+					continue
+				}
 				t.Log(m.publisher)
 				truncated := m.connected
 				if !isConnected {

@@ -61,6 +61,11 @@ var features = []feature{
 	{name: "refusing faults", refusals: map[string]string{kafkaFollower: "not supported with --brokers", shards: "not supported with --brokers"}, run: func(x *trial) {
 		x.write("CREATE TABLE @ (n int) WITH (append_only, on_fault = 'refuse')")
 	}},
+	{name: "replication slots", refusals: map[string]string{shards: "a sharded cluster has no replication slots"}, run: func(x *trial) {
+		x.write("SELECT pg_create_logical_replication_slot('@', 'pgoutput')")
+		x.await("reserved", "SELECT wal_status FROM pg_replication_slots")
+		x.write("SELECT pg_drop_replication_slot('@')")
+	}},
 	{name: "sequences", run: func(x *trial) {
 		x.write("CREATE TABLE @ (id serial PRIMARY KEY)", "INSERT INTO @ DEFAULT VALUES", "INSERT INTO @ DEFAULT VALUES")
 		x.expect("1\n2", "SELECT id FROM @ ORDER BY id")
