@@ -69,7 +69,7 @@ conformance: ## the long suite: kills, cuts, thousands of generated queries, eve
 OVER_KAFKA = MIRACLEDB_TEST_LOG=kafka $(GOTEST) -p 1 -parallel 1 -timeout 60m
 conformance-kafka: ## the SQL, feed, view, backup and replay suites with Apache Kafka as the log
 	@$(OVER_KAFKA) -skip '//^(memory|segments|postgres)$$' ./sql/logictest
-	@$(OVER_KAFKA) ./sql/session ./connectors/websocket ./connectors/bus
+	@$(OVER_KAFKA) ./sql/session ./connectors/websocket ./connectors/bus ./connectors/walsender
 	@$(OVER_KAFKA) -run 'View|Window|Watermark|Tier|Produced|Constraint|Backup|Restore|Timelines|Replay|Kill' ./server/node/tests/...
 	@$(OVER_KAFKA) -run 'OthersAreServed' ./server/runner
 
