@@ -252,6 +252,9 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	if err := s.mayReadRejected(p); err != nil {
 		return nil, err
 	}
+	if err := s.checkDump(p.plan); err != nil {
+		return nil, err
+	}
 	s.reads.Reads = p.calls.Reads
 	if s.inReadOnly() && !p.plan.ReadOnly() {
 		return nil, s.refuseWrite(plan.WriteName(p.plan))
