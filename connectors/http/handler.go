@@ -30,7 +30,9 @@ type Options struct {
 	// Caller applies the defaults of a user's role to a request that opens no session.
 	Caller func(user string) (sql.Caller, error)
 	// May fails unless a user may do something with a topic, or with all of them ("").
-	May      func(role string, op access.Operation, topic string) error
+	May func(role string, op access.Operation, topic string) error
+	// LogFor returns the log through which a user reads the records of a topic.
+	LogFor   func(user string, topic log.TopicID) (log.Log, error)
 	Versions *views.Latest[*version.Version]
 	// BeginAppend resolves and locks what an append names.
 	BeginAppend func(ctx context.Context, o sql.Options, names []string) (*session.Append, error)

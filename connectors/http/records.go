@@ -116,11 +116,15 @@ func registerKeyOffsets(api huma.API, o Options) {
 	huma.Register(api, huma.Operation{OperationID: "key-offsets", Method: http.MethodGet, Path: "/v1/topics/{topic}/key-offsets",
 		Summary: "The offsets of a key's committed records in a partition", Description: "For clients that read the records with Fetch. Needs a topic with miracle.key.index=true."},
 		func(ctx context.Context, in *keyOffsetsInput) (*keyOffsetsOutput, error) {
-			t, err := o.topic(ctx, in.Topic, access.Read)
+			l, t, err := o.declared(ctx, in.Topic)
 			if err != nil {
 				return nil, failure(err)
 			}
-			offsets, err := o.Log.KeyOffsets(ctx, log.Partition{Topic: t.ID, Index: in.Partition}, []byte(in.Key), in.Before, in.Limit)
+			p := log.Partition{Topic: t.ID, Index: in.Partition}
+			offsets, err := o.Log.KeyOffsets(ctx, p, []byte(in.Key), in.Before, in.Limit)
+			if err == nil && len(offsets) > 0 { // The caller may be one that must not know the key.
+				_, _, err = record.At(ctx, l, p, offsets[0])
+			}
 			if err != nil {
 				return nil, failure(err)
 			}
@@ -133,7 +137,7 @@ func registerKeyOffsets(api huma.API, o Options) {
 // keyRecords returns the newest records with a key, up to n, over all partitions that the request names.
 func keyRecords(ctx context.Context, o *Options, in *KeyInput, before int64, n int) ([]recordOut, error) {
 	l := o.Log
-	t, err := o.topic(ctx, in.Topic, access.Read)
+	readable, t, err := o.declared(ctx, in.Topic)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +179,7 @@ func keyRecords(ctx context.Context, o *Options, in *KeyInput, before int64, n i
 	slices.SortStableFunc(places, func(a, b place) int { return b.at.Compare(a.at) })
 	out, size := []recordOut{}, 0
 	for _, one := range places[:min(n, len(places))] {
-		r, ok, err := record.At(ctx, l, one.partition, one.offset)
+		r, ok, err := record.At(ctx, readable, one.partition, one.offset)
 		if err != nil {
 			return nil, err
 		}

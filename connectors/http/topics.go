@@ -88,13 +88,23 @@ func registerTopics(api huma.API, o Options) {
 // readable finds a topic that the request's role may read, and the log to read it from. A superuser may read the undeclared topics of
 // a Kafka cluster, as only the server's own Kafka user guards them.
 func (o *Options) readable(ctx context.Context, name string) (log.Log, log.Topic, error) {
-	t, err := o.topic(ctx, name, access.Read)
+	l, t, err := o.declared(ctx, name)
 	if shared := o.Log.Shared(); shared != nil && errs.Is(err, errs.NotFound) {
 		if v, unknown := o.viewer(ctx); unknown == nil && v.Superuser() {
 			return shared.Peek(ctx, name)
 		}
 	}
-	return o.Log, t, err
+	return l, t, err
+}
+
+// declared is readable for the log's own topics.
+func (o *Options) declared(ctx context.Context, name string) (log.Log, log.Topic, error) {
+	t, err := o.topic(ctx, name, access.Read)
+	if err != nil {
+		return nil, t, err
+	}
+	l, err := o.LogFor(caller(ctx), t.ID)
+	return l, t, err
 }
 
 func topicRecords(ctx context.Context, l log.Log, t *log.Topic, in *recordsInput) ([]recordOut, error) {

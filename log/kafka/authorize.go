@@ -10,6 +10,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/group"
+	"github.com/miracledb/miracledb/log/record"
 )
 
 // This file authorizes requests by ACLs, as Kafka does. The table rules has the operations that each API key requires. rejectionResponse rejects a
@@ -97,6 +98,20 @@ func (s *Server) policy() access.Policy {
 		p.Everyone = *s.options.EveryoneWithoutACL
 	}
 	return p
+}
+
+// screen returns what the sender's reads of a topic must pass, or nil if the ACLs alone let it read.
+func (s *Server) screen(r *request, id log.TopicID) record.Screen {
+	if s.options.Screen == nil {
+		return nil
+	}
+	topic, _ := s.log.TopicByID(id)
+	withoutGrants := s.policy()
+	withoutGrants.Judge = nil
+	if s.access.Current().May(withoutGrants, r.principal, r.conn.host(), access.Read, access.Topic, topic.Name) {
+		return nil
+	}
+	return s.options.Screen(r.principal, id)
 }
 
 // aclSnapshot is a snapshot of the ACLs and the policy.

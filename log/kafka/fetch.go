@@ -323,6 +323,9 @@ func (f *recordReader) readRecords(ctx context.Context, p log.Partition, offset 
 		if size <= took || f.server.fetchBudget.free.TryAcquire(size-took) {
 			f.server.fetchBudget.release(max(0, took-size))
 			f.frame.fetchReserved = before + size
+			if screen := f.server.screen(f.frame, p.Topic); err == nil && screen != nil {
+				return screen(ctx, p, records)
+			}
 			return records, err
 		}
 		// A single batch is larger than the reserved memory. Release that memory, reserve the batch's size, and read again.
@@ -336,7 +339,7 @@ func (f *recordReader) readRecords(ctx context.Context, p log.Partition, offset 
 // section locates records of a partition in a segment file, for sendfile. It returns nil if the records must be read into memory instead,
 // for example on a TLS connection, or if they reach upTo.
 func (f *recordReader) section(p log.Partition, offset int64, room int, upTo int64) *log.Section {
-	if _, ok := f.frame.conn.net.(syscall.Conn); !ok || f.server.sendfileUnsupported.Load() {
+	if _, ok := f.frame.conn.net.(syscall.Conn); !ok || f.server.sendfileUnsupported.Load() || f.server.screen(f.frame, p.Topic) != nil {
 		return nil
 	}
 	keep := len(f.frame.lease.buffers)

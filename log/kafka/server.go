@@ -15,6 +15,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/access"
 	"github.com/miracledb/miracledb/log/group"
+	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/log/share"
 )
 
@@ -82,6 +83,8 @@ type Options struct {
 	EveryoneWithoutACL *bool
 	// Judge reports whether SQL's grants and policies grant or refuse an operation on a topic: see access.Policy.
 	Judge func(who access.Principal, op access.Operation, topic string) (granted, refused bool)
+	// Screen returns what limits the reads of a client that only Judge lets read a topic, or nil. It may be nil.
+	Screen func(who access.Principal, topic log.TopicID) record.Screen
 	// BeginWait, if set, is called when a producer begins to wait for the server. end is called when it has its answer, and may send again.
 	BeginWait func(context.Context) (end func())
 	// SessionLifetime is how long an authentication is valid (connections.max.reauth.ms). With 0 it lasts as long as the connection.

@@ -41,6 +41,7 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 		EveryoneWithoutACL: n.config.EveryoneWithoutACL,
 		BeginWait:          n.beginWait,
 		Judge:              t.Database.Guard().Topic,
+		Screen:             t.Database.Screen,
 	})
 	if err != nil {
 		return err

@@ -95,6 +95,7 @@ func (n *Node) newRoutes(t *term) http.Handler {
 		Guard:         d.Guard(),
 		Caller:        d.Caller,
 		May:           d.May,
+		LogFor:        d.LogFor,
 		BeginAppend:   d.BeginAppend,
 		CreateTopic:   d.CreateTopic,
 		Cluster:       n.parts.Operator,

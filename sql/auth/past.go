@@ -10,9 +10,9 @@ import (
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
-// This file has the one rule for all that shows more than a relation's present rows: earlier states, changes, the records of its topic and
-// its rejected records. SELECT reaches back to the Position from which the role has been able to select without a break (ReadsSince). The
-// whole past is for superusers, owners, and roles with an ACL that allows Read on the relation's topic.
+// This file has the one rule for all that shows more than a relation's present rows: earlier states, changes and the records of its
+// topic. SELECT reaches back to the Position from which the role has been able to select without a break (ReadsSince). The
+// whole past, and all that records have beside their rows, is for superusers, owners, and roles with an ACL that allows Read on the relation's topic.
 
 // never is later than every Position.
 var never = log.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}
@@ -313,14 +313,11 @@ func CheckPast(since, at log.Position) error {
 
 const wholePastHint = "The whole past of a relation is for its owner, and for roles with an ACL that allows Read on its topic."
 
-// MayReadRecords fails with 42501 if the records of a table or stream, stored or rejected, may have values that were gone before the role could
+// MayReadRecords fails with 42501 if the records of a table or stream may have values that were gone before the role could
 // select them. A table's records are its whole past. A stream's records are its rows, unless it has been narrowed or has lost events.
 // Rejected and aborted records have never been rows.
 func (g *Guard) MayReadRecords(read Read) error {
 	snap, r := g.Catalog(), read.Relation
-	if of, ok := snap.ByID(r.Of); ok && r.Kind == catalog.Rejected {
-		r = of
-	}
 	if !r.IsTableOrStream() {
 		return nil
 	}
@@ -335,4 +332,20 @@ func (g *Guard) MayReadRecords(read Read) error {
 	return denied("permission denied for the records of %s", r.Name).
 		WithDetail("They may have rows or fields that the role has never been able to select.").
 		WithHint("Follow the rows with changes() or a subscription. %s", wholePastHint)
+}
+
+// ReadsWholeRecords reports whether a role may read what the records of a table or stream have beside their rows.
+func (g *Guard) ReadsWholeRecords(role string, r *catalog.Relation) bool {
+	w := g.who(role, g.Catalog(), r)
+	return w.Super || w.Owns(&r.Access) || w.hasReadACL(r)
+}
+
+// MayReadRejected fails with 42501 unless a role may read rejected records, which have never been rows.
+func (g *Guard) MayReadRejected(read Read) error {
+	of, ok := g.Catalog().ByID(read.Relation.Of)
+	if !ok || g.ReadsWholeRecords(g.Roles().Name(read.Role), of) { // An uncommitted relation has none yet.
+		return nil
+	}
+	return denied("permission denied for the rejected records of %s", of.Name).
+		WithHint("They are for its owner, and for roles with an ACL that allows Read on its topic. The owner can also grant SELECT on a view of them.")
 }

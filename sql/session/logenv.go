@@ -21,7 +21,7 @@ func (e *environment) Log() log.Log {
 	if e.s.who().Super {
 		return e.s.db.o.Log
 	}
-	return restrictedLog{e.s.db.o.Log, e.s}
+	return restrictedLog{screenedLog{e.s.db.o.Log, e.s.db, e.s.who().Role.Name}, e.s}
 }
 
 // restrictedLog is a log whose Topic and Topics return only the topics that the session's role may read.

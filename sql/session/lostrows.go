@@ -14,7 +14,6 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views"
 	"github.com/miracledb/miracledb/views/catalog"
-	"github.com/miracledb/miracledb/views/heap"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
@@ -64,26 +63,10 @@ func (d *Database) mayHaveLostRows(rel *catalog.Relation, at log.Position) bool 
 
 // checkAllWereRows fails with errMayHaveLost if a record of a table or stream had been rejected or aborted by a Position.
 func (d *Database) checkAllWereRows(ctx context.Context, rel *catalog.Relation, at log.Position) error {
-	held, err := d.o.Versions.AcquireFor(ctx, views.Need{At: slices.MinFunc([]log.Position{at, d.o.Log.End()}, log.Position.Compare)})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = held.Release() }()                 // The version is only read.
-	declared, ok := held.Value.Catalog.ByTopic(rel.Topic) // A rewrite gives it another id.
-	if !ok {
-		return errs.New(errs.NotFound, "%q does not exist", rel.Name)
-	}
-	rejected, ok := held.Value.Catalog.RejectedOf(declared.ID)
-	if !ok { // It is internal, and no client produces to it.
-		return nil
-	}
-	if err := held.Value.Tables.Await(ctx, rejected.ID); err != nil {
-		return err
-	}
 	topic, _ := d.o.Log.TopicByID(rel.Topic)
 	for i := range topic.Partitions {
 		partition := log.Partition{Topic: rel.Topic, Index: i}
-		ofRejected, err := firstRejected(held.Value.Tables, rejected, i)
+		ofRejected, err := d.firstRejected(ctx, rel.Topic, at, i, 0)
 		ofAbort, abortErr := d.firstAbort(partition)
 		if err := cmp.Or(err, abortErr); err != nil {
 			return err
@@ -102,9 +85,26 @@ func (d *Database) checkAllWereRows(ctx context.Context, rel *catalog.Relation, 
 // noOffset is later than every offset.
 const noOffset = math.MaxInt64
 
-// firstRejected returns the offset of a partition's first rejected record, or noOffset.
-func firstRejected(tables *heap.Snapshot, rejected *catalog.Relation, partition int32) (int64, error) {
-	it := tables.Scan(rejected.ID, ingest.KeyOfRejected(rejected, partition, 0), ingest.KeyOfRejected(rejected, partition, noOffset), false)
+// firstRejected returns the offset of a partition's first rejected record from an offset on, or noOffset. It knows at least the records up to
+// a Position.
+func (d *Database) firstRejected(ctx context.Context, topic log.TopicID, at log.Position, partition int32, from int64) (int64, error) {
+	held, err := d.o.Versions.AcquireFor(ctx, views.Need{At: slices.MinFunc([]log.Position{at, d.o.Log.End()}, log.Position.Compare)})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { _ = held.Release() }()             // The version is only read.
+	declared, ok := held.Value.Catalog.ByTopic(topic) // A rewrite gives it another id.
+	if !ok {
+		return 0, errs.New(errs.NotFound, "the relation of topic %v does not exist", topic)
+	}
+	rejected, ok := held.Value.Catalog.RejectedOf(declared.ID)
+	if !ok { // It is internal, and no client produces to it.
+		return noOffset, nil
+	}
+	if err := held.Value.Tables.Await(ctx, rejected.ID); err != nil {
+		return 0, err
+	}
+	it := held.Value.Tables.Scan(rejected.ID, ingest.KeyOfRejected(rejected, partition, from), ingest.KeyOfRejected(rejected, partition, noOffset), false)
 	defer func() { _ = it.Close() }() // Err has its failures.
 	if !it.Next() {
 		return noOffset, it.Err()

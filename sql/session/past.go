@@ -28,13 +28,13 @@ func (s *Session) readsSince(rel *catalog.Relation) log.Position {
 	return s.guard().ReadsSince(auth.WithInputs(s.db.o.Catalog.Current(), auth.Read{Role: s.who().Role.OID, Relation: rel})...)
 }
 
-// mayReadRejected fails with 42501 if a statement reads rejected records that may have values which its role could never select.
+// mayReadRejected fails with 42501 if a statement reads rejected records, and its role may not read whole records.
 func (s *Session) mayReadRejected(p *prepared) error {
 	for _, read := range p.calls.Reads {
 		if read.Relation.Kind != catalog.Rejected {
 			continue
 		}
-		if err := s.guard().MayReadRecords(read); err != nil {
+		if err := s.guard().MayReadRejected(read); err != nil {
 			return err
 		}
 	}

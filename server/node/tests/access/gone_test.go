@@ -2,6 +2,7 @@ package access_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -104,16 +105,18 @@ func TestAGrantOpensNoRejectedOrAbortedRecord(t *testing.T) {
 	}
 	nodetest.Exec(t, admin, "GRANT SELECT ON ALL TABLES IN SCHEMA public TO late")
 	for kind := range kinds {
-		fixture.ProduceValues(t, s.Kafka, "later"+kind, "junk")
 		abort("later" + kind)
 	}
 	nodetest.Exec(t, admin, "ALTER USER early PASSWORD 'secret'; ALTER USER late PASSWORD 'secret'")
 	for kind := range kinds {
 		for name, isOpen := range map[string]bool{"rejected": false, "aborted": false, "later": true} {
-			wantTopic(t, s, "early", name+kind, true)
+			wantStatus := map[bool]int{true: http.StatusForbidden, false: http.StatusOK}[name == "rejected"]
+			if status, answer := fixture.Request(t, s, "early", "GET", "/v1/topics/"+name+kind+"/records", ""); status != wantStatus {
+				t.Errorf("early reads %s: %d %s", name+kind, status, answer)
+			}
 			wantTopic(t, s, "late", name+kind, isOpen)
 		}
-		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), "TABLE rejected"+kind+"__rejected", "42501", "SELECT count(*) FROM later"+kind+"__rejected", "1")
+		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), "TABLE rejected"+kind+"__rejected", "42501", "SELECT count(*) FROM later"+kind+"__rejected", "42501")
 	}
 }
 
@@ -147,7 +150,9 @@ func TestAGrantOpensNoEarlierFieldWithoutAColumn(t *testing.T) {
 	}
 	nodetest.Exec(t, admin, "GRANT SELECT ON ALL TABLES IN SCHEMA public TO late", "ALTER USER early PASSWORD 'secret'; ALTER USER late PASSWORD 'secret'")
 	for kind := range kinds {
-		wantTopic(t, s, "early", "wider"+kind, true)
+		if got := consumeUntilRefused(t, s, "early", "wider"+kind, 2); got != 1 {
+			t.Errorf("a role that was granted earlier gets %d records of wider%s, want that of SQL", got, kind)
+		}
 		for name, r := range records {
 			wantTopic(t, s, "late", name+kind, r.isOpen)
 		}

@@ -285,8 +285,8 @@ func TestRecordsNeedAGrantFromBeforeTheyWereLost(t *testing.T) {
 		}
 		wantTopic(t, s, "auditor", "t", true)
 		const rejected = "SELECT count(*) FROM %s__rejected"
-		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "early"), fmt.Sprintf(rejected, "t"), "0", fmt.Sprintf(rejected, "narrowed"), "0")
-		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), fmt.Sprintf(rejected, "whole"), "0", fmt.Sprintf(rejected, "narrowed"), "42501")
+		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "early"), fmt.Sprintf(rejected, "t"), "42501", fmt.Sprintf(rejected, "narrowed"), "42501")
+		fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "late"), fmt.Sprintf(rejected, "whole"), "42501", fmt.Sprintf(rejected, "narrowed"), "42501")
 		if answer := resumeAnswer(t, s, "late", "TABLE narrowed__rejected", "0/0"); !strings.Contains(answer, "42501") {
 			t.Errorf("a subscriber of rejected records: %s", answer)
 		}

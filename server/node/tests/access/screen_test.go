@@ -1,0 +1,94 @@
+package access_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
+)
+
+// consumeUntilRefused returns how many of a topic's first n records a user gets.
+func consumeUntilRefused(t *testing.T, s *nodetest.Server, user, topic string, n int) (got int) {
+	t.Helper()
+	c := fixture.NewKafkaClient(t, s.Kafka, kgo.SASL(scram.Auth{User: user, Pass: "secret"}.AsSha256Mechanism()), kgo.ConsumeTopics(topic))
+	defer c.Close()
+	for got < n {
+		fetches := c.PollFetches(t.Context())
+		if got += fetches.NumRecords(); fetches.Err() == kerr.TopicAuthorizationFailed {
+			break
+		}
+		fixture.MustSucceed(t, fetches.Err())
+	}
+	return got
+}
+
+func TestAGrantOpensOnlyTheRecordsThatAreRows(t *testing.T) {
+	s := nodetest.Start(t)
+	admin := s.Connect(t)
+	const columns, plain = "id int, name text CHECK (length(name) < 9), pay text", `{"id": 2, "name": "Ann"}`
+	kinds := map[string]string{"table": "(" + columns + ", PRIMARY KEY (id))", "stream": "(" + columns + ") WITH (append_only)"}
+	cases := map[string]struct {
+		key, value, header string
+		isOpen             bool
+	}{
+		"plain":   {value: plain, isOpen: true},
+		"keyed":   {key: "2", value: plain, isOpen: true},
+		"dropped": {value: `{"id": 2, "pay": "classified"}`},
+		"wider":   {value: `{"id": 2, "password": "classified"}`},
+		"junk":    {value: "classified"},
+		"checked": {value: `{"id": 2, "name": "classified"}`},
+		"header":  {value: plain, header: "classified"},
+		"key":     {key: "classified", value: `{"name": "Ann"}`},
+	}
+	nodetest.Exec(t, admin, "CREATE USER reader; CREATE USER auditor; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader")
+	producer := fixture.NewKafkaClient(t, s.Kafka, kgo.ProducerLinger(0))
+	for kind, definition := range kinds {
+		for name := range cases {
+			nodetest.Exec(t, admin, strings.ReplaceAll("CREATE TABLE # "+definition, "#", name+kind),
+				"INSERT INTO "+name+kind+" VALUES (1, 'Bob', 'seen')", "ALTER TABLE "+name+kind+" DROP pay")
+		}
+	}
+	for kind := range kinds {
+		for name, c := range cases {
+			r := &kgo.Record{Topic: name + kind, Value: []byte(c.value)}
+			if c.key != "" {
+				r.Key = []byte(c.key)
+			}
+			if c.header != "" {
+				r.Headers = []kgo.RecordHeader{{Key: "token", Value: []byte(c.header)}}
+			}
+			fixture.Send(t, producer, r)
+		}
+	}
+	allowRead(t, s, "auditor", "junktable")
+	nodetest.Exec(t, admin, "GRANT SELECT ON junktable TO auditor", "ALTER USER reader PASSWORD 'secret'; ALTER USER auditor PASSWORD 'secret'")
+	for kind := range kinds {
+		for name, c := range cases {
+			wantStatus, wantRecords := http.StatusForbidden, 1
+			if c.isOpen {
+				wantStatus, wantRecords = http.StatusOK, 2
+			}
+			for _, route := range []string{"records", "proposal"} {
+				status, answer := fixture.Request(t, s, "reader", "GET", fmt.Sprintf("/v1/topics/%s/%s", name+kind, route), "")
+				if status != wantStatus || strings.Contains(answer, "classified") {
+					t.Errorf("%s of %s: %d %s", route, name+kind, status, answer)
+				}
+			}
+			if got := consumeUntilRefused(t, s, "reader", name+kind, 2); got != wantRecords {
+				t.Errorf("a consumer gets %d records of %s, want %d", got, name+kind, wantRecords)
+			}
+		}
+	}
+	if got := consumeUntilRefused(t, s, "auditor", "junktable", 2); got != 2 {
+		t.Errorf("a consumer with an ACL gets %d records", got)
+	}
+	fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "reader"), "TABLE junktable__rejected", "42501", "TABLE junkstream__rejected", "42501")
+	fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "auditor"), "SELECT _value FROM junktable__rejected", "classified")
+}
