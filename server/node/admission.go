@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/schemas"
 	"github.com/miracledb/miracledb/sql/ingest"
+	"github.com/miracledb/miracledb/sql/session"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -77,11 +78,27 @@ func (n *Node) setHook(rel *catalog.Relation, ordered bool) {
 			return n.term().Sequencer.Admit(current)(ctx, a, submit)
 		}
 	}
+	if session.AwaitsProducers(rel) && !n.traits.ExternalLog {
+		hook = n.checkingFirstRecords(rel.Topic, hook)
+	}
 	if t, ok := n.Log.TopicByID(rel.Topic); ok {
 		if schemas.Validates(&t) {
 			hook = n.Schemas.Admit(t.ID, hook)
 		}
 		n.Log.Admit(t.ID, hook)
+	}
+}
+
+// checkingFirstRecords returns a hook that refuses the records which SQL's rows have made late, and passes the others to next. next may be nil.
+func (n *Node) checkingFirstRecords(topic log.TopicID, next log.AdmissionHook) log.AdmissionHook {
+	return func(ctx context.Context, a log.Append, submit func(log.Append) (*log.Ticket, error)) (*log.Ticket, error) {
+		if err := n.term().Database.CheckFirstRecords(ctx, topic, a.Batches); err != nil {
+			return nil, err
+		}
+		if next == nil {
+			return submit(a)
+		}
+		return next(ctx, a, submit)
 	}
 }
 

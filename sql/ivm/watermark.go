@@ -431,6 +431,16 @@ func (p *Program) InputWatermarks() (watermarks []int64) {
 	return watermarks
 }
 
+// TimedInputs returns the relation of each of the InputWatermarks.
+func (p *Program) TimedInputs() (ids []delta.RelationID) {
+	if c := p.timed.finalWatermarks; c != nil {
+		for _, s := range c.streams {
+			ids = append(ids, s.id)
+		}
+	}
+	return ids
+}
+
 // PinWatermarks makes Fill end at the InputWatermarks of another Program of the same definition, whatever the stored rows suggest.
 // The view must not be stepped afterwards.
 func (p *Program) PinWatermarks(watermarks []int64) {

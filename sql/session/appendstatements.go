@@ -57,6 +57,9 @@ func (a *Append) Insert(ctx context.Context, records []*Inserted, request *txn.R
 	if failed, err := checkPartitions(records); err != nil {
 		return failed, err
 	}
+	if failed, err := a.checkFirstRecords(ctx, records); err != nil {
+		return failed, s.clientError(ctx, err)
+	}
 	s.begin().Serve(request, slices.ContainsFunc(records, func(r *Inserted) bool { return len(r.Boundaries) > 0 }))
 	for rest := records; len(rest) > 0; {
 		run := &appendedRun{records: rest[:runLength(rest)]}

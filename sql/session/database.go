@@ -122,6 +122,8 @@ type Options struct {
 type Database struct {
 	// lostRows has the results of mayHaveLostRows by their topicUntil.
 	lostRows sync.Map
+	// produced has the log.Partitions for which hasProducer has returned true.
+	produced sync.Map
 	// seenKeys has the seenKeys of each table by its id.
 	seenKeys sync.Map
 
