@@ -66,9 +66,6 @@ func (d *Database) CheckFirstRecords(ctx context.Context, topic log.TopicID, bat
 
 // checkFirstRecords is CheckFirstRecords for the records that statements write.
 func (a *Append) checkFirstRecords(ctx context.Context, records []*Inserted) (failed *Inserted, err error) {
-	if a.db.o.Log.Shared() != nil {
-		return nil, nil
-	}
 	lacking, known := map[log.Partition]bool{}, map[*catalog.Relation]closedTime{}
 	lacksProducer := func(p log.Partition) bool {
 		if _, ok := lacking[p]; !ok {
@@ -78,7 +75,7 @@ func (a *Append) checkFirstRecords(ctx context.Context, records []*Inserted) (fa
 	}
 	for _, r := range records {
 		stream, mayBeFirst := r.Target.Relation, false
-		if !AwaitsProducers(stream) || r.Deletes || !slices.Contains(r.Columns, stream.EventTime()) {
+		if !AwaitsProducers(stream) || a.s.snapshot().Sharded(stream) || !slices.Contains(r.Columns, stream.EventTime()) {
 			continue
 		}
 		for i := int32(0); i < r.Target.Topic.Partitions && !mayBeFirst; i++ {

@@ -182,8 +182,8 @@ func TestATransactionWithParentsAndChildrenIsWhole(t *testing.T) {
 	s := startOverKafka(t, "CREATE TABLE p (id int PRIMARY KEY) WITH (partitions = 2)", "CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p) WITH (partitions = 2)",
 		"CREATE TABLE notes (body text) WITH (append_only)")
 	k := s.kafka.Client(kgo.TransactionalID("families"), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
-	const rounds, perRound = 24, 4
-	note := fmt.Appendf(nil, `{"body": %q}`, strings.Repeat("x", 400_000))
+	const rounds, perRound = 16, 4
+	note := fmt.Appendf(nil, `{"body": %q}`, strings.Repeat("x", 600_000))
 	for i := range rounds {
 		if i == rounds/2 {
 			s.Stop(t)
