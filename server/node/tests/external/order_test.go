@@ -190,7 +190,8 @@ func TestATransactionWithParentsAndChildrenIsWhole(t *testing.T) {
 		}
 		fixture.MustSucceed(t, k.BeginTransaction())
 		records := []*kgo.Record{{Topic: "notes", Value: note}}
-		for id := i * perRound; id < (i+1)*perRound; id++ {
+		for n := range perRound {
+			id := 100_000 + i*perRound + n // Six digits cannot be a binary integer.
 			records = append(records, &kgo.Record{Topic: "c", Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"p": %d}`, id+1000)},
 				&kgo.Record{Topic: "p", Key: fmt.Append(nil, id+1000), Value: []byte("{}")})
 		}
