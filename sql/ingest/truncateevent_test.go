@@ -2,6 +2,7 @@ package ingest_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -64,9 +65,12 @@ func TestAGrantOpensNoTruncatedRow(t *testing.T) {
 	s := start(t)
 	s.exec("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE whole (LIKE t INCLUDING ALL)")
 	s.send(created("t", 1), message("t", "", truncateEvent), created("whole", 1))
-	s.exec("CREATE ROLE ann", "GRANT SELECT ON t, whole TO ann", "SET ROLE ann")
-	s.expect("SELECT count(*) FROM whole__rejected", "0")
-	s.refused("TABLE t__rejected", "42501")
+	s.exec("CREATE USER ann PASSWORD 'secret'", "GRANT SELECT ON t, whole TO ann")
+	for topic, want := range map[string]int{"whole": http.StatusOK, "t": http.StatusForbidden} {
+		if status, answer := fixture.Request(t, s.Server, "ann", "GET", "/v1/topics/"+topic+"/records", ""); status != want {
+			t.Errorf("%s: %d %s", topic, status, answer)
+		}
+	}
 }
 
 func TestATruncateEventThatCannotBeAppliedIsRejected(t *testing.T) {
