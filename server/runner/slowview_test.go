@@ -17,6 +17,7 @@ import (
 	"github.com/miracledb/miracledb/backup"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/internal/workers"
 	"github.com/miracledb/miracledb/server/node"
@@ -193,6 +194,7 @@ func TestEvictionOfALargeViewHoldsUpNoSmallView(t *testing.T) {
 
 // The records shrink to a two-hundredth in the log, so one read of the log has more rows than fit in memory.
 func TestReplayOfCompressedWideRowsWaitsForNoView(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	if nodetest.OverKafka() {
 		t.Skip("the test produces to the built-in listener, and restarts a copy of its disk")
 	}

@@ -237,7 +237,7 @@ func lastHeader(headers []record.Header, name string) []byte {
 // isInternal reports whether a header only tells this package how to read its record.
 func isInternal(h record.Header) bool {
 	switch string(h.Key) {
-	case jsonNullHeader, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader, producerHeader, replicatedHeader:
+	case jsonNullHeader, valuesHeader, textKeyHeader, rewrittenHeader, retriedHeader, producerHeader, replicatedHeader, cascadedHeader:
 		return true
 	}
 	return isEventHeader(h)

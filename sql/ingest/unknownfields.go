@@ -1,9 +1,7 @@
 package ingest
 
 import (
-	"bytes"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/row/mapping"
@@ -33,7 +31,7 @@ func (c FieldChecker) HasUnknownField(r record.Record) (bool, error) {
 	return errors.Is(err, mapping.ErrUnknownField), c.codec.takeRegistryErr()
 }
 
-// Excess is a part of a record that no column shows. The zero value says that there is none.
+// Excess is a part of a record's value that no column shows. The zero value says that there is none.
 type Excess struct {
 	// What names the part, without its content.
 	What string
@@ -41,20 +39,12 @@ type Excess struct {
 	MayBeFormer bool
 }
 
-// FindExcess returns the first part of a record that its row does not have.
+// FindExcess returns the first part of a record's value that its row does not have.
 func (c FieldChecker) FindExcess(r record.Record) (Excess, error) {
-	m, rel := c.codec.decoder, c.codec.Relation
-	if slices.ContainsFunc(r.Headers, func(h record.Header) bool { return !m.metadata.showsHeader(h) }) {
-		return Excess{What: "a header without a column"}, nil
-	}
-	isKeyRead := m.metadata.HasKey() || hashedColumn(rel) >= 0 || m.keys != nil && m.keys.Format != "none"
-	if !isKeyRead && !bytes.Contains(r.Value, r.Key) {
-		return Excess{"a key without a column", rel.Kind == catalog.Table}, nil
-	}
 	if r.Value == nil {
 		return Excess{}, nil
 	}
-	_, err := m.mapValue(&r, true)
+	_, err := c.codec.decoder.mapValue(&r, true)
 	isRow := !hasHeader(r, retriedHeader) // The copy of a rejected record is as its producer sent it.
 	switch registryErr := c.codec.takeRegistryErr(); {
 	case registryErr != nil || err == nil || strings.HasPrefix(err.Error(), mapping.TruncateEvent):
@@ -63,15 +53,4 @@ func (c FieldChecker) FindExcess(r record.Record) (Excess, error) {
 		return Excess{"a field without a column", isRow}, nil
 	}
 	return Excess{"a value that is not a row", isRow}, nil
-}
-
-// showsHeader reports whether a header is the server's own, or is in a column.
-func (m *Metadata) showsHeader(h record.Header) bool {
-	name := string(h.Key)
-	if isInternal(h) || name == retiredHeader || name == publishedHeader {
-		return true
-	}
-	return m != nil && slices.ContainsFunc(m.Columns, func(c MetadataColumn) bool {
-		return c.Part == mapping.Headers || c.Part == mapping.OneHeader && c.Header == name
-	})
 }

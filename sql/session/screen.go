@@ -15,7 +15,7 @@ import (
 	"github.com/miracledb/miracledb/sql/ingest"
 )
 
-// A record may have more than its row: other fields, a key, headers. A role that reads a topic by its SELECT alone therefore reads through a
+// A record's value may have more than its row. A role that reads a topic by its SELECT alone therefore reads through a
 // screen, which ends each read before the first batch with such a record. Batches are never rewritten, so no consumer misses a record unawares.
 
 // LogFor returns the log as a user may read it outside SQL. The caller has checked the user's privilege on the topic.
@@ -116,7 +116,7 @@ func (d *Database) screenBatch(ctx context.Context, fields ingest.FieldChecker, 
 			return err
 		}
 		return errs.SQL(codes.InsufficientPrivilege, "permission denied for the record at offset %d of partition %d, which has %s", r.Offset, p.Index, excess.What).
-			WithHint("SELECT opens only records that have nothing but their rows. Others are for the owner, and for roles with an ACL that allows Read on the topic.")
+			WithHint("SELECT opens only records whose values are rows. Others are for the owner, and for roles with an ACL that allows Read on the topic.")
 	})
 }
 

@@ -44,8 +44,8 @@ func TestAGrantOpensOnlyTheRecordsThatAreRows(t *testing.T) {
 		"wider":   {value: `{"id": 2, "password": "classified"}`},
 		"junk":    {value: "classified"},
 		"checked": {value: `{"id": 2, "name": "classified"}`},
-		"header":  {value: plain, header: "classified"},
-		"key":     {key: "classified", value: `{"name": "Ann"}`},
+		"header":  {value: plain, header: "trace", isOpen: true},
+		"key":     {key: "3", value: `{"name": "Ann"}`, isOpen: true},
 	}
 	nodetest.Exec(t, admin, "CREATE USER reader; CREATE USER auditor; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader")
 	producer := fixture.NewKafkaClient(t, s.Kafka, kgo.ProducerLinger(0))
