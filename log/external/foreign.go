@@ -12,7 +12,7 @@ import (
 
 // This file gives Positions to ("orders") foreign records, those that other Kafka clients have produced. The writer takes each fetched
 // batch or gap (an arrival) from the scan of its partition. Consecutive batches are gathered into a run, which becomes one append, and the
-// markers that commit a foreign transaction are another (joint.go). A note is a record of __commits that has no Position.
+// marker that ends a foreign transaction is an append of its own. A note is a record of __commits that has no Position.
 
 const (
 	// runBytes and runOffsets bound the foreign batches of one append.
@@ -35,7 +35,6 @@ type foreignRun struct {
 // openTxn is a foreign transaction that has not ended in a partition.
 type openTxn struct {
 	first   int64
-	epoch   int16                // of its records, or unknownEpoch
 	batches []log.PartitionBatch // all its batches so far, or nil if they are not kept in memory
 	bytes   int64
 }
@@ -129,7 +128,6 @@ func (w *writer) addToRun(ctx context.Context, c *scan, a arrival) error {
 		t = &openTxn{first: a.base, batches: []log.PartitionBatch{}}
 		c.open[of.ID], r.ref.opens = t, []opening{{of.ID, a.base}}
 	}
-	t.epoch = a.ProducerEpoch
 	if t.batches != nil && w.kept+int64(len(data)) <= keptBytes {
 		t.batches = append(t.batches, log.PartitionBatch{Partition: c.partition, Batch: data, BaseOffset: a.base, Records: int32(a.end - a.base)})
 		t.bytes, w.kept = t.bytes+int64(len(data)), w.kept+int64(len(data))
@@ -154,10 +152,6 @@ func (w *writer) flush(ctx context.Context) {
 		return
 	}
 	batches := []log.PartitionBatch{{Partition: r.ref.partition, Batch: r.data, BaseOffset: r.ref.base, Records: int32(r.ref.count)}}
-	if w.joint != nil {
-		w.addRunToJoint(r, batches[0])
-		return
-	}
 	ordered := false
 	order := func(a log.Append) (*log.Ticket, error) {
 		ordered, r.scan.noted = true, r.ref.end()
@@ -171,36 +165,39 @@ func (w *writer) flush(ctx context.Context) {
 	}
 }
 
-// orderEnd assigns a Position to the end of a foreign transaction, or adds it to the joint. Every commit is part of a joint.
-func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) (err error) {
+// orderEnd assigns a Position to the end of a foreign transaction: its records take effect with it.
+func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
 	t := c.open[a.ProducerID]
 	if t == nil {
 		return nil // it wrote nothing here that is kept
 	}
 	w.flush(ctx)
 	r := ref{kind: refAbort, partition: c.partition, base: a.base, count: 1, producer: a.ProducerID, first: t.first, epoch: a.storedEpoch()}
-	var batches []log.PartitionBatch
+	e := &log.Entry{}
 	if commits(a.Batch) {
-		r.kind = refCommit
-		err = w.markIfOvertaken(ctx, c, t, a)
-		if err == nil && w.log.hooks.Txn() != nil && w.log.hooks.Get(c.partition.Topic) != nil {
-			batches, err = w.records(ctx, c, a.ProducerID, a.base)
+		if err := w.markIfOvertaken(ctx, c, t, a); err != nil {
+			return err
 		}
-	}
-	if err != nil {
-		return err
+		r.kind, e.Commits = refCommit, []log.TxnRange{r.txnRange()}
 	}
 	marker, err := endBatch(r, a.Batch)
 	if err != nil {
 		return err
 	}
-	if j := w.joint; j == nil {
-		w.order(&log.Entry{Batches: []log.PartitionBatch{marker}}, []ref{r}, nil)
-	} else {
-		j.entry.Batches, j.refs, j.committed = append(j.entry.Batches, marker), append(j.refs, r), append(j.committed, batches...)
-		if r.kind == refCommit {
-			j.entry.Commits = append(j.entry.Commits, r.txnRange())
+	ordered := false
+	order := func() (*log.Ticket, error) {
+		ordered, e.Batches = true, []log.PartitionBatch{marker}
+		return w.order(e, []ref{r}, nil).ticket, nil
+	}
+	if hook := w.log.hooks.Txn(); r.kind == refCommit && hook != nil && w.log.hooks.Get(c.partition.Topic) != nil {
+		batches, err := w.records(ctx, c, a.ProducerID, a.base)
+		if err != nil {
+			return err
 		}
+		_, _ = hook(ctx, batches, order)
+	}
+	if !ordered {
+		_, _ = order()
 	}
 	delete(c.open, a.ProducerID)
 	w.kept, c.noted = w.kept-t.bytes, a.end

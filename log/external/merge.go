@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/miracledb/miracledb/internal/limit"
@@ -21,6 +20,8 @@ const (
 	roundBytes   = int64(8 * limit.MiB)
 	roundAppends = 2048
 	reachBytes   = int64(96 * limit.MiB)
+	// markerWait is how long the commit of a foreign transaction waits for its markers in the topics that it needs.
+	markerWait = 2 * time.Second
 )
 
 // cursor is how far the writer has ordered a partition.
@@ -39,20 +40,6 @@ type cursor struct {
 	met       int64  // the end of the last arrival whose needs are met
 	picked    uint64 // when it had its last turn
 	reaching  bool   // reach is working on it, which keeps partitions that need each other from recursing for ever
-	// parents are the scans that its records have needed last.
-	parents []*scan
-	// highThen is the partition's end as a poll has found it that began at highAt.
-	highAt   time.Time
-	highThen int64
-	// awaitsSiblings is set while its first arrival is a commit marker that waits for those of other partitions.
-	awaitsSiblings bool
-}
-
-// beginReach sets reaching, and returns the function that restores it.
-func (c *cursor) beginReach() (end func()) {
-	before := c.reaching
-	c.reaching = true
-	return func() { c.reaching = before }
 }
 
 func newCursor(ps *partition) cursor {
@@ -61,7 +48,7 @@ func newCursor(ps *partition) cursor {
 		c.noted++ // The marker after our record needs no note.
 	}
 	for producer, first := range ps.Open {
-		c.open[producer] = &openTxn{first: first, epoch: unknownEpoch}
+		c.open[producer] = &openTxn{first: first}
 	}
 	return c
 }
@@ -94,10 +81,7 @@ func (w *writer) merge(ctx context.Context) (took bool) {
 			active = append(active, c.hold.needed...)
 			continue
 		}
-		if err := w.step(ctx, c, a); err == errBehind {
-			active = slices.DeleteFunc(active, func(other *scan) bool { return other == c })
-			continue
-		} else if err != nil {
+		if w.take(ctx, c, a) != nil {
 			break
 		}
 		took = true
@@ -183,9 +167,6 @@ func (w *writer) needs(ctx context.Context, c *scan, a arrival) bool {
 		return false
 	}
 	c.hold = h
-	if h.needed != nil {
-		c.parents = h.needed
-	}
 	return true
 }
 
@@ -211,6 +192,11 @@ func (w *writer) waits(ctx context.Context, c *scan, a arrival) bool {
 			continue
 		}
 		if needed.next < goal {
+			return true
+		}
+		// The markers of one transaction reach its partitions one by one.
+		lacksMarker := a.Control() && needed.open[a.ProducerID] != nil
+		if lacksMarker && time.Since(h.since) < markerWait {
 			return true
 		}
 	}
@@ -251,7 +237,8 @@ func (in inbox) goal() int64 {
 // reach orders a partition up to an offset, and before that what its records need. Errors: errBehind, the cluster's.
 func (w *writer) reach(ctx context.Context, c *scan, offset int64) error {
 	defer w.flush(ctx)
-	defer c.beginReach()()
+	c.reaching = true
+	defer func() { c.reaching = false }()
 	for polled := 0; c.next < offset; {
 		a, ok, _ := w.log.scanner.head(c)
 		switch {
@@ -269,7 +256,7 @@ func (w *writer) reach(ctx context.Context, c *scan, offset int64) error {
 			}
 			continue
 		}
-		if err := w.step(ctx, c, a); err != nil {
+		if err := w.take(ctx, c, a); err != nil {
 			return err
 		}
 		polled = 0
@@ -291,6 +278,9 @@ func (w *writer) meet(ctx context.Context, c *scan, a arrival) error {
 		}
 		if err := w.reach(ctx, needed, goal); err != nil {
 			return err
+		}
+		if a.Control() && needed.open[a.ProducerID] != nil && time.Since(c.hold.since) < markerWait {
+			return errBehind
 		}
 	}
 	c.hold, c.met = nil, a.end

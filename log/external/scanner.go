@@ -233,13 +233,6 @@ func (s *scanner) room() int {
 	return min(max(scanBytes/(len(s.mu.scans)+1), leastScan), fetchBytes)
 }
 
-// canTakeMore reports whether a poll would add to a scan's inbox.
-func (s *scanner) canTakeMore(c *scan) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return c.bytes < 2*s.room()
-}
-
 // wanted returns the scans that have room, with that of __commits, and how long their fetch may wait.
 func (s *scanner) wanted() (out []*scan, wait time.Duration) {
 	s.mu.Lock()
@@ -478,5 +471,5 @@ func (s *scanner) behind(p log.Partition) (bool, error) {
 		return false, err
 	}
 	hasBacklog := in.lagging() && in.high-in.fetched > 1
-	return in.err != nil || hasBacklog || c.hold != nil || c.awaitsSiblings, nil
+	return in.err != nil || hasBacklog || c.hold != nil, nil
 }

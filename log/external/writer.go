@@ -32,7 +32,6 @@ type writer struct {
 	time       int64
 	properties *log.Properties
 	run        foreignRun
-	joint      *joint // nil outside orderJoint
 	notedAt    time.Time
 	picks      uint64   // counts the foreign batches taken, so that partitions with equal timestamps take turns
 	kept       int64    // bytes of open foreign transactions in memory

@@ -13,11 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/miracledb/miracledb/internal/testenv/kafkatest"
-	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/log/logtest"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
-	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 // overKafka is a server whose log is a broker of the test's own.
@@ -174,42 +171,4 @@ func TestLargeWriteMeetsAnOpenTransaction(t *testing.T) {
 	w.end(k, true)
 	s.expect("SELECT count(*), sum(v) FROM t", "2000|1")
 	s.checkBackup()
-}
-
-// The backlog is larger than what the writer holds of a partition.
-func TestATransactionWithParentsAndChildrenIsWhole(t *testing.T) {
-	t.Parallel()
-	s := startOverKafka(t, "CREATE TABLE p (id int PRIMARY KEY) WITH (partitions = 2)", "CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p) WITH (partitions = 2)",
-		"CREATE TABLE notes (body text) WITH (append_only)")
-	k := s.kafka.Client(kgo.TransactionalID("families"), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
-	const rounds, perRound = 16, 4
-	note := fmt.Appendf(nil, `{"body": %q}`, strings.Repeat("x", 600_000))
-	for i := range rounds {
-		if i == rounds/2 {
-			s.Stop(t)
-		}
-		fixture.MustSucceed(t, k.BeginTransaction())
-		records := []*kgo.Record{{Topic: "notes", Value: note}}
-		for n := range perRound {
-			id := 100_000 + i*perRound + n // Six digits cannot be a binary integer.
-			records = append(records, &kgo.Record{Topic: "c", Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"p": %d}`, id+1000)},
-				&kgo.Record{Topic: "p", Key: fmt.Append(nil, id+1000), Value: []byte("{}")})
-		}
-		fixture.Send(t, k, records...)
-		fixture.MustSucceed(t, k.EndTransaction(t.Context(), kgo.TryCommit))
-		if i < rounds/2 {
-			s.exec(fmt.Sprintf("INSERT INTO notes VALUES ('%d')", i))
-		}
-	}
-	s.start()
-	nodetest.Expect(t, s.sql, "SELECT count(*), (SELECT count(*) FROM p), (SELECT count(*) FROM c__rejected) FROM c", fmt.Sprintf("%d|%[1]d|0", rounds*perRound))
-	for _, e := range logtest.Entries(t, s.Log, log.Position{}) {
-		topics := map[log.TopicID]bool{}
-		for _, r := range e.Commits {
-			topics[r.Partition.Topic] = true
-		}
-		if len(topics) != 0 && len(topics) != 3 {
-			t.Errorf("append %v commits %d of the 3 topics", e.Position, len(topics))
-		}
-	}
 }
