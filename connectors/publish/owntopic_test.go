@@ -18,6 +18,10 @@ func TestATablesOwnTopicAddsUp(t *testing.T) {
 		{"PRIMARY KEY", "DELETE FROM @ WHERE id = 2; ALTER TABLE @ ALTER id TYPE bigint; DELETE FROM @ WHERE id = 3"},
 		{"PRIMARY KEY", "TRUNCATE @; INSERT INTO @ VALUES (3, 3); ALTER TABLE @ ALTER v TYPE bigint"},
 		{"PRIMARY KEY", "ALTER TABLE @ RENAME v TO w"},
+		{"PRIMARY KEY", "ALTER TABLE @ RENAME v TO w; COMMIT; ALTER TABLE @ ADD v int"},
+		{"PRIMARY KEY", "ALTER TABLE @ DROP v; COMMIT; ALTER TABLE @ ADD v int"},
+		{"PRIMARY KEY", "ALTER TABLE @ DROP v, ADD v int"},
+		{"PRIMARY KEY", "ALTER TABLE @ ADD w int; ALTER TABLE @ RENAME v TO x; COMMIT; ALTER TABLE @ RENAME w TO v; ALTER TABLE @ RENAME x TO w"},
 	} {
 		name := fmt.Sprint("t", i)
 		named := strings.NewReplacer("@", name).Replace
@@ -70,5 +74,18 @@ func TestATablesOwnTopicFollowsNewNames(t *testing.T) {
 		}
 		nodetest.Exec(t, c, named("CREATE TABLE @ (LIKE @_was INCLUDING ALL)"))
 		nodetest.Expect(t, c, named("(TABLE @ EXCEPT TABLE @_was) UNION ALL (TABLE @_was EXCEPT TABLE @)"), "")
+	}
+}
+
+func TestAPublicationForgetsAColumnWhoseNameIsReused(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE own (id int PRIMARY KEY, b text); CREATE TABLE kept (LIKE own INCLUDING ALL) WITH (keep_topic)",
+		"DROP TABLE kept", "CREATE TABLE kept (LIKE own INCLUDING ALL)")
+	for _, table := range []string{"own", "kept"} {
+		named := strings.NewReplacer("@", table).Replace
+		nodetest.Exec(t, c, named("INSERT INTO @ VALUES (1, 'dropped')"), named("CREATE PUBLICATION @ FOR TABLE @ WITH (topic = '@_out')"))
+		nodetest.Eventually(t, c, differs(lastOfKeys(table+"_out", ""), table), "")
+		nodetest.Exec(t, c, named("ALTER TABLE @ DROP b"), named("ALTER TABLE @ ADD b text"))
+		nodetest.Eventually(t, c, differs(lastOfKeys(table+"_out", ""), table), "")
 	}
 }

@@ -257,12 +257,12 @@ func (r *Records) renamesLabels(was *Records) bool {
 }
 
 // changesFields reports whether the records of an earlier plan for the same relation have other keys, name a field otherwise, or lack a value.
-// A dropped column, or a new one with NULL, outdates no record.
+// A dropped column, or a new one with NULL and an unused name, outdates no record.
 func (r *Records) changesFields(was *Records) bool {
 	return !slices.Equal(r.Key, was.Key) || slices.ContainsFunc(r.listSent(), func(i int) bool {
 		now := &r.Relation.Columns[i]
 		if i >= len(was.Relation.Columns) {
-			return now.Before != nil
+			return now.Before != nil || reusesName(was.Relation, r.Relation, i)
 		}
 		then := &was.Relation.Columns[i]
 		isNamed := r.Bare < 0 || len(r.Key) > 1 && slices.Contains(r.Key, i)

@@ -135,11 +135,17 @@ func checkLines(rel *catalog.Relation, fields int) error {
 	return nil
 }
 
+// DroppedAs is the option in which a table's dropped column has its last name. Records in topics still have its values under that name.
+const DroppedAs = "dropped_as"
+
 // droppedOptions returns the options that a column keeps when it is dropped. In CSV it keeps its field, so it must be known whether it had one.
 func droppedOptions(rel *catalog.Relation, col *catalog.Column) map[string]string {
 	isSystemColumn := rel.Kind == catalog.Stream && col.Hidden
 	if isSystemColumn || rel.Options["format"] == "csv" && !hasField(col) {
 		return map[string]string{mapping.Metadata: "none"}
+	}
+	if rel.Kind == catalog.Table {
+		return map[string]string{DroppedAs: col.Name}
 	}
 	return nil
 }
