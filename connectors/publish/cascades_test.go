@@ -1,6 +1,7 @@
 package publish_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -86,4 +87,27 @@ func TestCascadesReachTheirTopicsThroughAMigration(t *testing.T) {
 		nodetest.Exec(t, c, named(migration))
 		expectInTopic(t, c, named("@lines"))
 	}
+}
+
+func TestACascadeWaitsForAnOpenTransactionOfItsRow(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, strings.ReplaceAll(family, "@", ""), "CREATE TABLE tags (LIKE lines INCLUDING ALL, FOREIGN KEY (of) REFERENCES orders ON DELETE CASCADE) WITH (keep_topic)",
+		"INSERT INTO tags VALUES (1, 1), (2, 1)")
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.DefaultProduceTopic("tags"), kgo.TransactionalID("t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if err := errors.Join(client.BeginTransaction(), client.ProduceSync(t.Context(), kgo.KeyStringRecord("1", `{"id": 1, "of": 3}`)).FirstErr()); err != nil {
+		t.Fatal(err)
+	}
+	before := countRecords(t, s, "tags")
+	cascade(t, s, "orders")
+	nodetest.Until(t, "the other tag has its tombstone", func() bool { return countRecords(t, s, "tags") > before })
+	if err := client.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+		t.Fatal(err)
+	}
+	nodetest.Eventually(t, c, "TABLE tags", "1|3")
+	expectInTopic(t, c, "tags")
 }

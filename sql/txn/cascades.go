@@ -110,8 +110,16 @@ func (s *Sequencer) reportSome(ctx context.Context, id delta.RelationID, from []
 	if !exists {
 		return nil, nil
 	}
+	undecided, err := s.findUndecidedKeys(ctx, table)
+	if err != nil {
+		return nil, err
+	}
 	var locked error
-	err := s.EachUnreported(ctx, table, from, func(key []byte, r row.Row) error {
+	err = s.EachUnreported(ctx, table, from, func(key []byte, r row.Row) error {
+		if undecided[string(key)] {
+			locked = ErrLocked
+			return nil
+		}
 		if tx.Count() >= reportedRows || tx.Size() >= reportedBytes {
 			next = key
 			return errEnough
@@ -129,4 +137,25 @@ func (s *Sequencer) reportSome(ctx context.Context, id delta.RelationID, from []
 		return next, err
 	}
 	return next, locked
+}
+
+// findUndecidedKeys returns the keys that open Kafka transactions may have written. Such a record takes effect at its commit, but consumers get
+// it before any later record.
+func (s *Sequencer) findUndecidedKeys(ctx context.Context, table *catalog.Relation) (map[string]bool, error) {
+	codec, err := s.o.Codec(table)
+	topic, _ := s.o.Log.TopicByID(table.Topic)
+	keys := map[string]bool{}
+	for i := int32(0); i < topic.Partitions && err == nil; i++ {
+		err = s.visitUnstable(ctx, log.Partition{Topic: topic.ID, Index: i}, func(p log.Partition, batch []byte) error {
+			d, err := codec.DecodeEncoded(batch, ingest.Place{Topic: p.Topic, Partition: p.Index}, max(s.o.Memory.Limit(), minBatchMemory))
+			if err != nil {
+				return err
+			}
+			for i := range d.Changes {
+				keys[string(d.Changes[i].Key)] = true
+			}
+			return nil
+		})
+	}
+	return keys, err
 }
