@@ -75,6 +75,8 @@ type Options struct {
 type Produced struct {
 	Topic   log.TopicID
 	Batches []log.PartitionBatch
+	// IsUndecided says that they belong to an open transaction. The log asks again when that commits into a table.
+	IsUndecided bool
 	// Fetched is a time at which the cluster had acknowledged them.
 	Fetched time.Time
 	// Defined is the last append to the catalog's topic.

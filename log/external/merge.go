@@ -151,8 +151,9 @@ func (w *writer) needs(ctx context.Context, c *scan, a arrival) bool {
 	if w.run.scan != c {
 		w.flush(ctx) // its records may be what is needed
 	}
-	need := ask(ctx, Produced{Topic: c.partition.Topic, Batches: batches, Fetched: a.at, Defined: w.log.defined()})
-	if a.Control() || !a.Transactional() { // those of a transaction count if it commits
+	isUndecided := a.Transactional() && !a.Control()
+	need := ask(ctx, Produced{Topic: c.partition.Topic, Batches: batches, IsUndecided: isUndecided, Fetched: a.at, Defined: w.log.defined()})
+	if !isUndecided { // those of a transaction count if it commits
 		w.mark(c, need.Marks)
 	}
 	h := &hold{ready: need.Ready, since: time.Now()}

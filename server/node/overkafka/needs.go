@@ -50,7 +50,10 @@ func (k *overKafka) needs(ctx context.Context, p external.Produced) (need log.Ne
 			})
 		}
 	}
-	need.Topics = append(need.Topics, k.Term().Sequencer.MissingParents(rel, p.Batches)...)
+	// A parent's transaction may end after the next one has begun. Reading its topic to the end then would put later deletes before these rows.
+	if !p.IsUndecided {
+		need.Topics = append(need.Topics, k.Term().Sequencer.MissingParents(rel, p.Batches)...)
+	}
 	if len(need.Topics) > 0 { // records whose schemas are still to come do not tell their parents
 		for _, fk := range rel.ForeignKeys {
 			if parent, ok := k.Catalog.Current().ByID(fk.Table); ok && !slices.Contains(need.Topics, parent.Topic) {

@@ -2,6 +2,7 @@ package external_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -171,4 +172,26 @@ func TestLargeWriteMeetsAnOpenTransaction(t *testing.T) {
 	w.end(k, true)
 	s.expect("SELECT count(*), sum(v) FROM t", "2000|1")
 	s.checkBackup()
+}
+
+// A child's record is dated before the marker of its parent's transaction, as it is when a producer begins its next transaction at once.
+func TestTransactionsOfABacklogKeepTheirOrder(t *testing.T) {
+	t.Parallel()
+	s := startOverKafka(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p ON DELETE CASCADE)")
+	s.Stop(t)
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.kafka.Brokers...), kgo.TransactionalID(t.Name()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	parent := func(value []byte) *kgo.Record { return &kgo.Record{Topic: "p", Key: []byte("1"), Value: value} }
+	child := &kgo.Record{Topic: "c", Timestamp: time.Now().Add(-time.Minute), Value: []byte(`{"id": 1, "p": 1}`)}
+	for _, r := range []*kgo.Record{parent([]byte("{}")), child, parent(nil), parent([]byte("{}"))} {
+		if err := errors.Join(client.BeginTransaction(), client.ProduceSync(t.Context(), r).FirstErr(), client.EndTransaction(t.Context(), kgo.TryCommit)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Millisecond) // The markers are merged by their times.
+	}
+	s.start()
+	nodetest.Eventually(t, s.sql, "SELECT (SELECT count(*) FROM p), (SELECT count(*) FROM c), (SELECT count(*) FROM c__rejected)", "1|0|0")
 }
