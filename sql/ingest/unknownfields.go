@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/row/mapping"
@@ -46,7 +47,10 @@ func (c FieldChecker) FindExcess(r record.Record) (Excess, error) {
 	}
 	_, err := c.codec.decoder.mapValue(&r, true)
 	isRow := !hasHeader(r, retriedHeader) // The copy of a rejected record is as its producer sent it.
+	rel := c.codec.Relation
 	switch registryErr := c.codec.takeRegistryErr(); {
+	case rel.Options["format"] == "csv" && slices.ContainsFunc(rel.Columns, func(c catalog.Column) bool { return c.Dropped }):
+		return Excess{What: "the field of a dropped column"}, nil
 	case registryErr != nil || err == nil || strings.HasPrefix(err.Error(), mapping.TruncateEvent):
 		return Excess{}, registryErr
 	case errors.Is(err, mapping.ErrUnknownField):

@@ -12,7 +12,9 @@ import (
 )
 
 // A dump has no hidden columns, and its reload gives every event another place and time. So pg_dump gets no rows of a stream if a definition
-// reads those.
+// reads those. Nor does it get those of a stream of lines, which it could not reload.
+
+const backupHint = "Use miracledb backup, or leave the rows out with --exclude-table-data."
 
 // checkDump fails with 0A000 if a statement of pg_dump reads the rows of such a stream. pg_dump uses COPY, or a cursor with --inserts.
 func (s *Session) checkDump(statement plan.Statement) (err error) {
@@ -32,10 +34,13 @@ func (s *Session) checkDump(statement plan.Statement) (err error) {
 		if !ok {
 			return
 		}
-		if reader, column := findPlaceReader(s.snapshot(), scan.Relation); reader != nil {
+		if format := scan.Relation.Options["format"]; format == "csv" || format == "text" {
+			err = errs.SQL(codes.FeatureNotSupported, "cannot dump the rows of stream %q, because SQL cannot write its records of %s", scan.Relation.Name, format).
+				WithHint(backupHint)
+		} else if reader, column := findPlaceReader(s.snapshot(), scan.Relation); reader != nil {
 			err = errs.SQL(codes.FeatureNotSupported, "cannot dump the rows of stream %q, because %q depends on their %s", scan.Relation.Name, reader.Name, column).
 				WithDetail("A dump lacks that column, and a reload would give it other values.").
-				WithHint("Use miracledb backup, or leave the rows out with --exclude-table-data.")
+				WithHint(backupHint)
 		}
 	})
 	return err

@@ -96,15 +96,32 @@ func (a *Append) checkFirstRecords(ctx context.Context, records []*Inserted) (fa
 	return nil, nil
 }
 
-// hasProducer reports whether a partition is known to have a record that counts for its own event time.
+// hasProducer reports whether a partition is known to have a committed event that counts for its own event time.
 func (d *Database) hasProducer(ctx context.Context, p log.Partition) bool {
 	if _, ok := d.produced.Load(p); ok {
 		return true
 	}
 	bounds, _ := d.o.Log.Bounds(p) // A partition that does not exist has no records.
-	for r := record.NewReader(d.o.Log, p, max(bounds.Start, bounds.End-recentOffsets), bounds.End); r.Next(ctx); {
-		if b := r.Batch(); !b.Control() && (ingest.IsForOwnPartition(b.Bytes) || !d.isFromSQL(ctx, p, b)) {
+	stream, isDeclared := d.o.Catalog.Current().ByTopic(p.Topic)
+	r, err := record.ReadCommittedFrom(d.o.Log, p, max(bounds.Start, bounds.Stable-recentOffsets))
+	for err == nil && isDeclared && r.Next(ctx) {
+		if b := r.Batch(); (ingest.IsForOwnPartition(b.Bytes) || !d.isFromSQL(ctx, p, b)) && d.hasEventTime(stream, p, b) {
 			d.produced.Store(p, true)
+			return true
+		}
+	}
+	return false
+}
+
+// hasEventTime reports whether a batch has a valid event with a time.
+func (d *Database) hasEventTime(stream *catalog.Relation, p log.Partition, b record.Batch) bool {
+	var it record.Iterator
+	codec, err := d.o.Codec(stream)
+	if err != nil || !AwaitsProducers(stream) || it.Reset(b) != nil {
+		return false
+	}
+	for it.Next() {
+		if at, err := codec.EventTime(it.Record(), p.Index); err == nil && !at.IsNull() {
 			return true
 		}
 	}

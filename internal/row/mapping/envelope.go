@@ -163,6 +163,9 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	// A publication writes values as a table's own topic has them.
 	m.conventions = envelope.get(markSource).shape != nil || m.connector(envelope) != "miracledb"
 	before, after, s := envelope.get(markBefore), envelope.get(markAfter), &m.inner
+	if m.Strict && !before.isNull() && m.matchImage(before, s) == nil && s.hasUnknown {
+		return Record{}, ErrUnknownField
+	}
 	if op == "d" {
 		if before.isNull() {
 			return m.deletion(nil)
@@ -242,6 +245,8 @@ func (m *Mapper) deletion(s *matched) (Record, error) {
 		return Record{}, invalid("a delete in an append-only relation")
 	case m.rowID:
 		return Record{}, errNoKey
+	case m.Strict && s != nil && s.hasUnknown:
+		return Record{}, ErrUnknownField
 	}
 	clear(m.values)
 	for _, i := range m.schema.Key {

@@ -42,6 +42,7 @@ func TestAGrantOpensOnlyTheRecordsThatAreRows(t *testing.T) {
 		"keyed":   {key: "2", value: plain, isOpen: true},
 		"dropped": {value: `{"id": 2, "pay": "classified"}`},
 		"wider":   {value: `{"id": 2, "password": "classified"}`},
+		"deleted": {value: `{"op": "d", "source": {}, "before": {"id": 2, "password": "classified"}, "after": null}`},
 		"junk":    {value: "classified"},
 		"checked": {value: `{"id": 2, "name": "classified"}`},
 		"header":  {value: plain, header: "trace", isOpen: true},

@@ -34,7 +34,9 @@ func TestADumpThatWouldChangeAViewIsRefused(t *testing.T) {
 	dump(true)
 	dump(true, "--inserts")
 	dump(false, "--exclude-table-data=s")
-	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW days", "CREATE VIEW places AS SELECT _position FROM s")
+	nodetest.Exec(t, c, "DROP MATERIALIZED VIEW days", "CREATE TABLE lines (n int) WITH (append_only, format = 'csv')")
+	dump(true)
+	nodetest.Exec(t, c, "DROP TABLE lines", "CREATE VIEW places AS SELECT _position FROM s")
 	t.Setenv("PGAPPNAME", "nightly")
 	dump(true)
 	var rows strings.Builder

@@ -20,6 +20,8 @@ func TestAFirstRecordBehindTheRowsOfSQLIsRefused(t *testing.T) {
 	}
 	p.exec("ALTER TABLE s ADD id serial")
 	p.count("closed", "s")
+	// A record without a time does not hold the watermark of its partition back.
+	fixture.Send(t, fixture.NewKafkaClient(t, p.s.Kafka, kgo.RecordPartitioner(kgo.ManualPartitioner())), &kgo.Record{Topic: "s", Partition: 1, Value: []byte("junk")})
 	p.insert(1, 10, 130)
 	p.expect("closed", "1|0")
 	at := func(second int) string { return newYear.Add(time.Duration(second) * time.Second).Format(time.RFC3339) }
