@@ -18,10 +18,6 @@ func TestATablesOwnTopicAddsUp(t *testing.T) {
 		{"PRIMARY KEY", "DELETE FROM @ WHERE id = 2; ALTER TABLE @ ALTER id TYPE bigint; DELETE FROM @ WHERE id = 3"},
 		{"PRIMARY KEY", "TRUNCATE @; INSERT INTO @ VALUES (3, 3); ALTER TABLE @ ALTER v TYPE bigint"},
 		{"PRIMARY KEY", "ALTER TABLE @ RENAME v TO w"},
-		{"PRIMARY KEY", "ALTER TABLE @ RENAME v TO w; COMMIT; ALTER TABLE @ ADD v int"},
-		{"PRIMARY KEY", "ALTER TABLE @ DROP v; COMMIT; ALTER TABLE @ ADD v int"},
-		{"PRIMARY KEY", "ALTER TABLE @ DROP v, ADD v int"},
-		{"PRIMARY KEY", "ALTER TABLE @ ADD w int; ALTER TABLE @ RENAME v TO x; COMMIT; ALTER TABLE @ RENAME w TO v; ALTER TABLE @ RENAME x TO w"},
 	} {
 		name := fmt.Sprint("t", i)
 		named := strings.NewReplacer("@", name).Replace

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/views/catalog"
 )
 
@@ -262,10 +263,15 @@ func (r *Records) changesFields(was *Records) bool {
 	return !slices.Equal(r.Key, was.Key) || slices.ContainsFunc(r.listSent(), func(i int) bool {
 		now := &r.Relation.Columns[i]
 		if i >= len(was.Relation.Columns) {
-			return now.Before != nil || reusesName(was.Relation, r.Relation, i)
+			return now.Before != nil || hasDropped(r.Relation, now.Name)
 		}
 		then := &was.Relation.Columns[i]
 		isNamed := r.Bare < 0 || len(r.Key) > 1 && slices.Contains(r.Key, i)
 		return isNamed && now.Name != then.Name || !hasSameFieldNames(now.Type, then.Type)
 	})
+}
+
+// hasDropped reports whether a table has dropped a column of some name. Records may still have its values.
+func hasDropped(table *catalog.Relation, name string) bool {
+	return slices.ContainsFunc(table.Columns, func(c catalog.Column) bool { return c.Options[ddl.DroppedAs] == name })
 }

@@ -6,16 +6,14 @@ import (
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
-	"github.com/miracledb/miracledb/sql/bind/ddl"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// A new name for a column or a label changes no stored row, but it outdates records of a table's own topic. If the records' keys change, or a
-// name passes to another column, the table is rewritten, which retires the old keys (owntopic.go).
-// Otherwise the rows with a renamed label are written again as they are.
+// A new name for a column or a label changes no stored row, but it outdates records of a table's own topic. If the records' keys change, the
+// table is rewritten, which retires the old keys (owntopic.go). Otherwise the rows with a renamed label are written again as they are.
 
 // hasOtherLabels reports whether a later version of a type spells a label of an enum otherwise.
 func hasOtherLabels(is, was row.Type) bool {
@@ -31,31 +29,6 @@ func respellsKeys(was, is *catalog.Relation) bool {
 		then, now := &was.Columns[i], &is.Columns[i]
 		return now.Name != then.Name && !ingest.SameKeys(was, is) || hasOtherLabels(now.Type, then.Type) || !hasSameFieldNames(now.Type, then.Type)
 	})
-}
-
-// reusesName reports whether a column has got a name under which the records of an earlier definition may have another column's values.
-func reusesName(was, is *catalog.Relation, column int) bool {
-	name := is.Columns[column].Name
-	if column < len(was.Columns) && was.Columns[column].Name == name {
-		return false
-	}
-	for i, c := range was.Columns {
-		if i != column && (c.Name == name || c.Options[ddl.DroppedAs] == name || slices.Contains(c.Former, name)) {
-			return true
-		}
-	}
-	return false
-}
-
-// outdatesRecords reports whether new names leave a table's topic with other keys, or with values in the wrong fields. The fields of a
-// producer's own topic stay as they are.
-func outdatesRecords(was, is *catalog.Relation) bool {
-	for i := range is.Columns {
-		if is.CreatedTopic && ingest.ReportsCascades(is) && reusesName(was, is, i) {
-			return true
-		}
-	}
-	return respellsKeys(was, is)
 }
 
 // listRedefinedTables returns the tables that have their id in an earlier catalog too, and for which differs is true.
@@ -89,10 +62,10 @@ func (s *Changer) followNames(ctx context.Context, before *catalog.Snapshot, ear
 	return d.renewRespelledKeys(before)
 }
 
-// renewRespelledKeys rewrites the tables whose records are outdated by other names than in an earlier catalog.
+// renewRespelledKeys rewrites the tables whose record keys have other names than in an earlier catalog.
 func (d *definer) renewRespelledKeys(before *catalog.Snapshot) error {
 	s := d.s
-	for _, table := range s.listRedefinedTables(before, outdatesRecords) {
+	for _, table := range s.listRedefinedTables(before, respellsKeys) {
 		committed, exists := s.db.o.Catalog.Current().ByID(s.committedID(table))
 		if !exists {
 			continue
