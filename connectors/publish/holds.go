@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"io"
+	"slices"
 
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/log"
@@ -47,7 +48,7 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 		return holds
 	}
 	for _, pub := range snap.Publications() {
-		if after, isWaiting := p.findUndelivered(pub); isWaiting {
+		if after, _, isWaiting := p.findUndelivered(pub); isWaiting {
 			hold := views.HistoryHold{Name: pub.Name, After: after}
 			topic, _ := p.o.Log.Topic(pub.Option("topic"))
 			if queue, exists := snap.ByTopic(topic.ID); exists {
@@ -59,12 +60,24 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 	return holds
 }
 
-// findUndelivered returns a Position before the first record that waits in the queue of a publication's webhook. isWaiting is false if there
-// is none.
-func (p *Publisher) findUndelivered(pub *catalog.Publication) (after log.Position, isWaiting bool) {
+// HasUndelivered reports whether a partition is the queue of a webhook, and has a change below an offset that still waits.
+func (p *Publisher) HasUndelivered(partition log.Partition, below int64) bool {
+	topic, _ := p.o.Log.TopicByID(partition.Topic)
+	return partition.Index == 0 && slices.ContainsFunc(p.o.Catalog.Current().Publications(), func(pub *catalog.Publication) bool {
+		if pub.Option("topic") != topic.Name {
+			return false
+		}
+		_, offset, isWaiting := p.findUndelivered(pub)
+		return isWaiting && offset < below
+	})
+}
+
+// findUndelivered returns the offset of the first record that waits in the queue of a publication's webhook, and a Position before it.
+// isWaiting is false if there is none.
+func (p *Publisher) findUndelivered(pub *catalog.Publication) (after log.Position, offset int64, isWaiting bool) {
 	queue, exists := p.o.Log.Topic(pub.Option("topic"))
 	if pub.Endpoint == "" || !exists {
-		return after, false
+		return after, 0, false
 	}
 	var from int64
 	if hook := p.ledger.get(pub.ID); hook.Topic == queue.ID.String() {
@@ -78,9 +91,10 @@ func (p *Publisher) findUndelivered(pub *catalog.Publication) (after log.Positio
 			return nil
 		}
 		after, _ = delta.ParsePosition(string(r.Headers[0].Value)) // That of the change precedes that of its record.
+		offset = r.Offset
 		return io.EOF
 	})
-	return after, err != nil // After any other error, all is held.
+	return after, offset, err != nil // After any other error, all is held.
 }
 
 // isWritten reports whether a published relation is written to a topic or to an Iceberg table.

@@ -27,7 +27,7 @@ func FindLostQueues(ctx context.Context, l log.Log, snap *catalog.Snapshot) (map
 	}
 	lost := map[log.TopicID]map[string][]byte{}
 	for _, pub := range snap.Publications() {
-		first, isWaiting := p.findUndelivered(pub)
+		first, _, isWaiting := p.findUndelivered(pub)
 		if !isWaiting {
 			continue
 		}

@@ -340,3 +340,14 @@ func TestAStreamOverAPublishedTopicIsDroppedWithoutIt(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT _key FROM out ORDER BY _offset", "1\n2")
 	nodetest.Refused(t, c, "DROP FOREIGN TABLE out", "2BP01")
 }
+
+func TestAReaderOfAPublicationTellsJSONNullFromNull(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, a jsonb, b json); INSERT INTO t VALUES (1, 'null', NULL), (2, NULL, 'null')")
+	for _, format := range []string{"json", "debezium"} {
+		nodetest.Exec(t, c, fmt.Sprintf("CREATE PUBLICATION %[1]s FOR TABLE t WITH (topic = 'as_%[1]s', format = '%[1]s')", format))
+		settle(t, c)
+		nodetest.Exec(t, c, "DROP PUBLICATION "+format, "CREATE TABLE as_"+format+" (LIKE t INCLUDING ALL)")
+		nodetest.Expect(t, c, "TABLE as_"+format+" ORDER BY id", "1|null|\n2||null")
+	}
+}

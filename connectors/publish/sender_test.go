@@ -4,6 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,12 +17,15 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/broker"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
+	"github.com/miracledb/miracledb/server/node/tests/fixture"
 )
 
 // endpoint is a webhook whose answers the test gives one by one.
@@ -198,4 +202,26 @@ func TestWebhookOfTheManual(t *testing.T) {
 	c := nodetest.StartWith(t, node.Config{WebhookHosts: []string{receiver.Listener.Addr().String()}}).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE orders AS SELECT 1 id", found[1]+receiver.URL+found[2])
 	nodetest.Eventually(t, c, "SELECT delivered FROM miracledb_publications", "1")
+}
+
+func TestDeleteRecordsLeavesWhatIsNotDelivered(t *testing.T) {
+	e := newEndpoint(t)
+	s := nodetest.StartWith(t, node.Config{WebhookHosts: []string{e.Listener.Addr().String()}})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", e.publication("enabled"), "INSERT INTO t VALUES (1), (2)")
+	e.answer(t, "1", 200)
+	waiting := e.answer(t, "2", 0)
+	deleteBefore := func(offset int64) error {
+		var below kadm.Offsets
+		below.AddOffset("p.changes", 0, offset, -1)
+		deleted, err := kadm.NewClient(fixture.NewKafkaClient(t, s.Kafka)).DeleteRecords(t.Context(), below)
+		return errors.Join(err, deleted.Error())
+	}
+	for offset, want := range map[int64]error{1: nil, 2: kerr.PolicyViolation, -1: kerr.PolicyViolation} {
+		if err := deleteBefore(offset); !errors.Is(err, want) {
+			t.Errorf("before offset %d: %v, want %v", offset, err, want)
+		}
+	}
+	waiting.status <- 200
+	nodetest.Until(t, "the delivered changes can be deleted", func() bool { return deleteBefore(-1) == nil })
 }

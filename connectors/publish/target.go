@@ -43,6 +43,8 @@ type target struct {
 	// value means all columns.
 	keySchema, valueSchema *row.Schema
 	value                  []int
+	// hasJSONFields says that the value is JSON, and has a column of json or jsonb.
+	hasJSONFields bool
 	// column maps a column of the published relation to its index in a row, and sourceColumns is the inverse for the source.
 	column        map[int]int
 	sourceColumns []int
@@ -146,6 +148,8 @@ func (j *job) newTarget(snap *catalog.Snapshot, m *catalog.Member) (*target, err
 	} else if t.value == nil {
 		t.value = []int{}
 	}
+	isJSON := func(c row.Column) bool { return c.Type.OID == row.JSON || c.Type.OID == row.JSONB }
+	t.hasJSONFields = r.Bare < 0 && slices.Contains([]string{"json", "debezium"}, j.publication.Option("format")) && slices.ContainsFunc(t.valueSchema.Columns, isJSON)
 	if r.Query != nil || r.Filter != nil {
 		t.query, err = newRowQuery(r)
 	}
@@ -463,12 +467,14 @@ func (t *target) timestampOf(c *feed.Change, d *destination, now int64) (int64, 
 
 // headersOf returns the headers of a change's record, which last until the next call.
 func (t *target) headersOf(c *feed.Change) (_ []record.Header, err error) {
-	own := t.ownHeaders(c.Position)
-	if t.records.Headers < 0 {
-		return own, nil
+	t.headers = append(t.headers[:0], t.ownHeaders(c.Position)...)
+	if t.hasJSONFields && c.After != nil {
+		t.headers = ingest.AppendJSONNulls(t.headers, t.valueSchema, t.project(c.After))
 	}
-	v, column := t.valueOf(c.Row(), t.records.Headers)
-	t.headers, err = ingest.AppendHeaders(append(t.headers[:0], own...), column.Name, v)
+	if t.records.Headers >= 0 {
+		v, column := t.valueOf(c.Row(), t.records.Headers)
+		t.headers, err = ingest.AppendHeaders(t.headers, column.Name, v)
+	}
 	return t.headers, err
 }
 

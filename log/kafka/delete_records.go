@@ -56,5 +56,18 @@ func (s *Server) deleteBefore(ctx context.Context, topic log.Topic, partition in
 	if deletes, _ := topic.Cleanup(); !deletes {
 		return -1, kerr.PolicyViolation
 	}
-	return s.log.DeleteRecords(ctx, log.Partition{Topic: topic.ID, Index: partition}, before)
+	p := log.Partition{Topic: topic.ID, Index: partition}
+	if s.options.IsNeeded != nil {
+		bounds, err := s.log.Bounds(p)
+		if err != nil {
+			return -1, err
+		}
+		if before == -1 { // Records that arrive after the check stay.
+			before = bounds.End
+		}
+		if before <= bounds.End && s.options.IsNeeded(p, before) {
+			return -1, kerr.PolicyViolation
+		}
+	}
+	return s.log.DeleteRecords(ctx, p, before)
 }

@@ -83,6 +83,8 @@ type Options struct {
 	EveryoneWithoutACL *bool
 	// Judge reports whether SQL's grants and policies grant or refuse an operation on a topic: see access.Policy.
 	Judge func(who access.Principal, op access.Operation, topic string) (granted, refused bool)
+	// IsNeeded reports whether a partition has records below an offset that DeleteRecords must not remove yet. It may be nil.
+	IsNeeded func(p log.Partition, below int64) bool
 	// Screen returns what limits the reads of a client that only Judge lets read a topic, or nil. It may be nil.
 	Screen func(who access.Principal, topic log.TopicID) record.Screen
 	// BeginWait, if set, is called when a producer begins to wait for the server. end is called when it has its answer, and may send again.

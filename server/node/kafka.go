@@ -42,6 +42,7 @@ func (n *Node) serveKafka(t *term, parts *tasks.Group) error {
 		BeginWait:          n.beginWait,
 		Judge:              t.Database.Guard().Topic,
 		Screen:             t.Database.Screen,
+		IsNeeded:           n.Publisher.HasUndelivered,
 	})
 	if err != nil {
 		return err

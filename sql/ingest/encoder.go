@@ -271,7 +271,7 @@ func (e *Encoder) compose(old, r row.Row) (p log.Partition, recordKey, value []b
 	if r != nil {
 		e.buf = s.json.AppendJSON(e.buf[:0], r)
 		value = e.buf
-		headers = withValues(jsonNullHeaders(s.schema, r), s.headerColumns, r)
+		headers = withValues(AppendJSONNulls(nil, s.schema, r), s.headerColumns, r)
 		if rel.Events != nil {
 			headers = withRevision(headers, r[rel.Events.Revision].Int())
 		}

@@ -24,7 +24,7 @@ const (
 	retiredHeader = "miracledb.retired"
 	// replicatedHeader marks the first record of a batch that a subscription has written.
 	replicatedHeader = "miracledb.replicated"
-	// cascadedHeader marks the record that reports a cascade: see CascadeRecord.
+	// cascadedHeader marks a record that only repeats a row for consumers: see CascadeRecord.
 	cascadedHeader = "miracledb.cascaded"
 	// publishedHeader marks a record that a publication has added to SQL's transaction. It is no row yet, and is read as a producer's record.
 	publishedHeader = "miracledb.published"
@@ -108,7 +108,8 @@ func tombstoneKey(r record.Record) []byte {
 	return r.Key
 }
 
-func jsonNullHeaders(s *row.Schema, r row.Row) (hs []record.Header) {
+// AppendJSONNulls appends a header for each column of a row that has JSON's null, which its field cannot tell from NULL.
+func AppendJSONNulls(hs []record.Header, s *row.Schema, r row.Row) []record.Header {
 	for i := range s.Columns {
 		if c := &s.Columns[i]; isJSON(c.Type) && !c.Dropped && !r[i].IsNull() && strings.TrimSpace(r[i].Str()) == "null" {
 			hs = append(hs, record.Header{Key: []byte(jsonNullHeader), Value: []byte(c.Name)})
