@@ -3,6 +3,7 @@ package publish_test
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"strings"
 	"testing"
 
@@ -89,25 +90,54 @@ func TestCascadesReachTheirTopicsThroughAMigration(t *testing.T) {
 	}
 }
 
-func TestACascadeWaitsForAnOpenTransactionOfItsRow(t *testing.T) {
+// A consumer gets the records of a transaction before those of the cascade and of SQL, and the table after them.
+func TestAnOvertakenTransactionEndsItsTopic(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
 	nodetest.Exec(t, c, strings.ReplaceAll(family, "@", ""), "CREATE TABLE tags (LIKE lines INCLUDING ALL, FOREIGN KEY (of) REFERENCES orders ON DELETE CASCADE) WITH (keep_topic)",
-		"INSERT INTO tags VALUES (1, 1), (2, 1)")
+		"INSERT INTO tags VALUES (1, 1), (2, 1), (3, 2), (4, 2), (5, 2)")
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.DefaultProduceTopic("tags"), kgo.TransactionalID("t"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	if err := errors.Join(client.BeginTransaction(), client.ProduceSync(t.Context(), kgo.KeyStringRecord("1", `{"id": 1, "of": 3}`)).FirstErr()); err != nil {
+	tag := func(id int) *kgo.Record {
+		return kgo.KeyStringRecord(fmt.Sprint(id), fmt.Sprintf(`{"id": %d, "of": 3}`, id))
+	}
+	if err := errors.Join(client.BeginTransaction(), client.ProduceSync(t.Context(), tag(1), tag(3), &kgo.Record{Key: []byte("4")}, tag(5), tag(6)).FirstErr()); err != nil {
 		t.Fatal(err)
 	}
 	before := countRecords(t, s, "tags")
 	cascade(t, s, "orders")
-	nodetest.Until(t, "the other tag has its tombstone", func() bool { return countRecords(t, s, "tags") > before })
-	if err := client.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
+	nodetest.Until(t, "the cascade has its tombstones", func() bool { return countRecords(t, s, "tags") == before+2 })
+	nodetest.Exec(t, c, "DELETE FROM tags WHERE id IN (3, 5)", "UPDATE tags SET of = NULL WHERE id = 4")
+	if err := errors.Join(client.ProduceSync(t.Context(), tag(5)).FirstErr(), client.EndTransaction(t.Context(), kgo.TryCommit)); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.Eventually(t, c, "TABLE tags", "1|3")
+	nodetest.Eventually(t, c, "SELECT string_agg(id || ':' || of, ' ' ORDER BY id) FROM tags", "1:3 3:3 5:3 6:3")
+	const written, marker, overtaken = 2 + 3 + 1, 1, 3
+	nodetest.Until(t, "the overtaken rows have records", func() bool { return countRecords(t, s, "tags") == before+written+marker+overtaken })
+	expectInTopic(t, c, "tags")
+}
+
+func TestACascadeHasTheKeysAndPartitionsOfItsProducers(t *testing.T) {
+	s := nodetest.Start(t)
+	c := s.Connect(t)
+	nodetest.Exec(t, c, strings.ReplaceAll(family, "@", ""),
+		"CREATE TABLE tags (LIKE lines INCLUDING ALL, FOREIGN KEY (of) REFERENCES orders ON DELETE CASCADE) WITH (keep_topic, partitions = 5)")
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.DefaultProduceTopic("tags"),
+		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(kgo.SaramaHasher(crc32.ChecksumIEEE))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	var tags []*kgo.Record
+	for id := range 30 {
+		tags = append(tags, kgo.KeyStringRecord(fmt.Sprintf(`{"id":%d}`, id), fmt.Sprintf(`{"id": %d, "of": %d}`, id, 1+id%3)))
+	}
+	if err := client.ProduceSync(t.Context(), tags...).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	cascade(t, s, "orders")
 	expectInTopic(t, c, "tags")
 }

@@ -104,7 +104,7 @@ func (n *Node) health(ctx context.Context, v httpapi.Viewer) httpapi.Health {
 	n.raiseShardAlarms(v, raise)
 	n.raiseTriggerAlarms(v, raise)
 	if h.Ready {
-		n.raiseRejectedAlarms(ctx, v, raise)
+		n.raiseRejectedAlarms(v, raise)
 	}
 	n.reportStreams().Raise(n.Catalog.Current(), v, "this node", raise)
 	n.healthOfDisk(&h)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sort"
@@ -27,7 +26,9 @@ import (
 type unapplied struct {
 	truncate, twoReadings bool
 	// change is the reason of the first other change event of Debezium, or "".
-	change   string
+	change string
+	// lacking is a column for which the newest change event has no field, or "".
+	lacking  string
 	searched int // the number of all its rejected records
 }
 
@@ -35,8 +36,6 @@ type unapplied struct {
 type rejectedSearches struct {
 	sync.Mutex
 	last map[delta.RelationID]rejectedSearch
-	// sources has the watch of each table, by its id.
-	sources map[delta.RelationID]*sourceWatch
 }
 
 type rejectedSearch struct {
@@ -51,11 +50,10 @@ const (
 	searchPause = 50
 )
 
-func (n *Node) raiseRejectedAlarms(ctx context.Context, v httpapi.Viewer, raise func(severity, message, hint string)) {
+func (n *Node) raiseRejectedAlarms(v httpapi.Viewer, raise func(severity, message, hint string)) {
 	n.rejected.Lock()
 	defer n.rejected.Unlock()
 	snap, slow := n.Catalog.Current(), map[delta.RelationID]rejectedSearch{}
-	sources := map[delta.RelationID]*sourceWatch{}
 	for _, rejected := range snap.Relations() {
 		table, ok := snap.ByID(rejected.Of)
 		if !ok || rejected.Kind != catalog.Rejected || table.Kind != catalog.Table {
@@ -86,13 +84,12 @@ func (n *Node) raiseRejectedAlarms(ctx context.Context, v httpapi.Viewer, raise 
 		if search.found.change != "" && v.Sees(table) {
 			message, hint := describeUnapplied(table, rejected, search.found.change)
 			raise("error", message, hint)
-		}
-		sources[table.ID] = n.rejected.sources[table.ID].of(table)
-		if search.found.change == "" && v.Sees(table) { // The alarm of a renamed column's new field says more.
-			n.raiseLackingAlarm(ctx, sources[table.ID], raise)
+		} else if search.found.lacking != "" && v.Sees(table) { // The alarm of a renamed column's new field says more.
+			raise("error", fmt.Sprintf("table %q differs from its source: the newest change event has no field for the column %q", table.Name, search.found.lacking),
+				fmt.Sprintf("Drop or rename the column as on the source. If only this table is to have it, list it in the option %s.", mapping.IgnoredFields))
 		}
 	}
-	n.rejected.last, n.rejected.sources = slow, sources
+	n.rejected.last = slow
 }
 
 // describeUnapplied leaves out the reason of an event that was not applied, because it may quote a value.
@@ -109,6 +106,11 @@ func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Rel
 	if tables.IsBehind(rejected.ID) {
 		return found, nil
 	}
+	lacking, _, err := tables.GetIndex(rejected.ID, ingest.LackingKey)
+	if err != nil {
+		return found, err
+	}
+	found.lacking = ingest.FindLacking(table, strings.Split(string(lacking), "\x00"))
 	it := tables.Scan(rejected.ID, nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
 	var codec *ingest.Codec

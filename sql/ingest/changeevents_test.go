@@ -72,7 +72,7 @@ func TestAColumnThatTheSourceDropsIsAnAlarm(t *testing.T) {
 	s.send(updated("t", 1, `"n":4`))
 	s.expectAlarm("t", `column \"note\"`)
 	s.send(message("t", `{"id":1}`, `{"before":{"id":1},"after":null,"op":"d"}`))
-	s.exec("INSERT INTO t VALUES (9, 9, 'local')", "ALTER TABLE t ADD later int")
+	s.exec("INSERT INTO t SELECT i, 9, 'local' FROM generate_series(9, 2000) i", "ALTER TABLE t ADD later int", "ALTER TABLE t ALTER n TYPE bigint USING n + 1")
 	s.Stop(t)
 	s = connect(t, nodetest.StartOn(t, s.Data))
 	s.expectAlarm("t", `column \"note\"`)

@@ -108,6 +108,10 @@ type Decoded struct {
 	Reports []Report
 	// Keys is what the records show about the key_format of a table that has yet to settle on one.
 	Keys KeyEvidence
+	// HasSourceRow says that a change event of Debezium has written a row. Lacking names the columns for which the last such row has no field,
+	// each followed by a zero byte.
+	HasSourceRow bool
+	Lacking      []byte
 	// provisional is set when a schema that is registered later could change what a record means.
 	provisional bool
 }
@@ -293,6 +297,7 @@ func (c *Codec) DecodeWithin(batches []byte, at Place, maxBytes limit.Bytes) (*D
 		if reason == "" {
 			reason = cmp.Or(c.canonicalKeyFault(row, r.Key, at), c.placement.fault(row, at.Partition), c.system.fill(row, r, at))
 		}
+		c.noteLacking(d, r, reason == "" && effect == writesRow)
 		if listed := cmp.Or(reason, c.partialReason()); listed != "" {
 			d.Faults = append(d.Faults, NewFault(index, *r, listed))
 			size += changeBytes + limit.Bytes(len(r.Key)+len(r.Value)+len(listed))

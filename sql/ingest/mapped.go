@@ -112,6 +112,7 @@ func (m *mappingDecoder) begin(at Place) {
 	m.valueSchemas.begin(before)
 	m.keySchemas.begin(before)
 	m.provisional, m.evidence = false, KeyEvidence{}
+	m.values.TakeUnfilled()
 }
 
 // read maps a record's value and metadata into memory that the next call reuses.

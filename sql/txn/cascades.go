@@ -14,16 +14,16 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// The applier lists the rows that a produced record's cascade has changed, in the index that has their table's id. This file writes the records
-// that the table's topic lacks for them (ingest.CascadeRecord). The applier removes a row from the list when it sees the record of its
-// present version, so a crash or a failover can repeat a record but not lose one.
+// The applier lists the rows that a produced record's cascade or an overtaken transaction has changed, in the index that has their table's id.
+// This file writes the records that the table's topic lacks for them (ingest.CascadeRecord). The applier removes a row from the list when it
+// sees the record of its present version, so a crash or a failover can repeat a record but not lose one.
 
 // reportedRows and reportedBytes bound one commit of ReportCascades, for which the writers of those rows wait.
 const reportedRows, reportedBytes = 1000, 1 << 20
 
 var errEnough = errors.New("enough rows for one commit")
 
-// EachUnreported visits the rows of a table that a cascade has changed and its topic lacks, from a key on. r has the row's key columns.
+// EachUnreported visits the rows of a table whose present version its topic lacks, from a key on. r has the row's key columns.
 func (s *Sequencer) EachUnreported(ctx context.Context, table *catalog.Relation, from []byte, visit func(key []byte, r row.Row) error) (err error) {
 	// A member of an earlier release would take the records for writes.
 	if !ingest.ReportsCascades(table) || log.LevelOf(s.o.Log) < log.LevelExact {
@@ -47,12 +47,28 @@ func (s *Sequencer) EachUnreported(ctx context.Context, table *catalog.Relation,
 
 // ReportCascades adds the records that a table's topic lacks to the transaction.
 func (tx *Tx) ReportCascades(ctx context.Context, table *catalog.Relation, now time.Time, timeout time.Duration) error {
-	return tx.seq.EachUnreported(ctx, table, nil, func(key []byte, r row.Row) error { return tx.reportRow(ctx, table, key, r, now, timeout) })
+	report := tx.newReporter(table, now, timeout)
+	return tx.seq.EachUnreported(ctx, table, nil, func(key []byte, r row.Row) error { return report.add(ctx, key, r) })
 }
 
-// reportRow writes the record of a row as the transaction sees it. The lock keeps the record from following that of a newer version.
-func (tx *Tx) reportRow(ctx context.Context, table *catalog.Relation, key []byte, r row.Row, now time.Time, timeout time.Duration) error {
-	if _, err := tx.LockNewest(ctx, table.ID, key, ToRead(plan.ForShare), timeout); err != nil {
+// reporter writes the records of a table's unreported rows.
+type reporter struct {
+	tx    *Tx
+	table *catalog.Relation
+	// produced is the result of ingest.FollowProducers, or nil before the first row.
+	produced *catalog.Relation
+	now      time.Time
+	timeout  time.Duration
+}
+
+func (tx *Tx) newReporter(table *catalog.Relation, now time.Time, timeout time.Duration) *reporter {
+	return &reporter{tx: tx, table: table, now: now, timeout: timeout}
+}
+
+// add writes the record of a row as the transaction sees it. The lock keeps the record from following that of a newer version.
+func (p *reporter) add(ctx context.Context, key []byte, r row.Row) error {
+	tx, table := p.tx, p.table
+	if _, err := tx.LockNewest(ctx, table.ID, key, ToRead(plan.ForShare), p.timeout); err != nil {
 		return err
 	}
 	stored, _, err := tx.Newest(ctx, table.ID, key)
@@ -70,7 +86,12 @@ func (tx *Tx) reportRow(ctx context.Context, table *catalog.Relation, key []byte
 		}
 	}
 	topic, _ := tx.seq.o.Log.TopicByID(table.Topic)
-	record, err := ingest.CascadeRecord(table, key, stored, r, topic.Partitions, now)
+	if p.produced == nil {
+		if p.produced, err = ingest.FollowProducers(ctx, tx.seq.o.Log, topic, table); err != nil {
+			return err
+		}
+	}
+	record, err := ingest.CascadeRecord(p.produced, key, stored, r, topic.Partitions, p.now)
 	if err != nil {
 		return err
 	}
@@ -110,21 +131,14 @@ func (s *Sequencer) reportSome(ctx context.Context, id delta.RelationID, from []
 	if !exists {
 		return nil, nil
 	}
-	undecided, err := s.findUndecidedKeys(ctx, table)
-	if err != nil {
-		return nil, err
-	}
+	report := tx.newReporter(table, now, -1)
 	var locked error
-	err = s.EachUnreported(ctx, table, from, func(key []byte, r row.Row) error {
-		if undecided[string(key)] {
-			locked = ErrLocked
-			return nil
-		}
+	err := s.EachUnreported(ctx, table, from, func(key []byte, r row.Row) error {
 		if tx.Count() >= reportedRows || tx.Size() >= reportedBytes {
 			next = key
 			return errEnough
 		}
-		err := tx.reportRow(ctx, table, key, r, now, -1)
+		err := report.add(ctx, key, r)
 		if errors.Is(err, ErrLocked) {
 			locked, err = err, nil
 		}
@@ -137,25 +151,4 @@ func (s *Sequencer) reportSome(ctx context.Context, id delta.RelationID, from []
 		return next, err
 	}
 	return next, locked
-}
-
-// findUndecidedKeys returns the keys that open Kafka transactions may have written. Such a record takes effect at its commit, but consumers get
-// it before any later record.
-func (s *Sequencer) findUndecidedKeys(ctx context.Context, table *catalog.Relation) (map[string]bool, error) {
-	codec, err := s.o.Codec(table)
-	topic, _ := s.o.Log.TopicByID(table.Topic)
-	keys := map[string]bool{}
-	for i := int32(0); i < topic.Partitions && err == nil; i++ {
-		err = s.visitUnstable(ctx, log.Partition{Topic: topic.ID, Index: i}, func(p log.Partition, batch []byte) error {
-			d, err := codec.DecodeEncoded(batch, ingest.Place{Topic: p.Topic, Partition: p.Index}, max(s.o.Memory.Limit(), minBatchMemory))
-			if err != nil {
-				return err
-			}
-			for i := range d.Changes {
-				keys[string(d.Changes[i].Key)] = true
-			}
-			return nil
-		})
-	}
-	return keys, err
 }

@@ -1,6 +1,7 @@
 package mapping
 
 import (
+	"bytes"
 	"strings"
 	"unicode/utf8"
 	"unsafe"
@@ -59,6 +60,11 @@ func (d *datum) isJSON() bool      { return d.format == formatJSON || d.format =
 func (d *datum) isNull() bool      { return d.kind == kindNull || d.kind == kindAbsent }
 func (d *datum) hasFields() bool   { return d.kind == kindRecord || d.kind == kindMap }
 func (d *datum) isStructure() bool { return d.hasFields() || d.kind == kindList }
+
+// isSame reports whether two values are written alike.
+func (d *datum) isSame(other *datum) bool {
+	return d.kind == other.kind && d.oid == other.oid && bytes.Equal(d.raw, other.raw) && (d.kind != kindScalar || row.Compare(d.value, other.value) == 0)
+}
 
 // meaning is the datum's logical type.
 func (d *datum) meaning() meaning {

@@ -59,7 +59,8 @@ func (m *Mapper) enveloped(d *datum, s *matched) (Record, error) {
 func (m *Mapper) flattened(s *matched, isChange bool) (Record, error) {
 	r, err := m.plain(s)
 	if isChange {
-		m.isChange, m.image, r.Omitted = true, s, s.omitted
+		m.isChange, r.Omitted = true, s.omitted
+		m.noteUnfilled(s)
 	}
 	return r, err
 }
@@ -71,14 +72,18 @@ func (m *Mapper) TakeIsChange() bool {
 	return isChange
 }
 
-// TakeUnfilled returns the columns for which Debezium's new row has no field, not even a null one. hasRow is false if no record since its last
-// call had such a row. It leaves out the columns that need no field, and those that IgnoredFields names.
+// TakeUnfilled returns the columns for which Debezium's last new row has no field, not even a null one. hasRow is false if no record since its
+// last call had such a row. It leaves out the columns of the key and those from metadata. The next record overwrites the list.
 func (m *Mapper) TakeUnfilled() (columns []int, hasRow bool) {
-	image := m.image
-	if image == nil {
-		return nil, false
+	hasRow, m.hasImage = m.hasImage, false
+	return m.unfilled, hasRow
+}
+
+func (m *Mapper) noteUnfilled(image *matched) {
+	m.hasImage, m.unfilled = true, m.unfilled[:0]
+	if image.filled >= m.visible {
+		return
 	}
-	m.image = nil
 	ranks := slices.Clone(image.ranks)
 	for _, s := range []*shape{image.shape, m.outer.shape} { // Protobuf leaves out the fields that are null.
 		for i := 0; s != nil && i < len(s.fields); i++ {
@@ -88,11 +93,10 @@ func (m *Mapper) TakeUnfilled() (columns []int, hasRow bool) {
 		}
 	}
 	for i, c := range m.schema.Columns {
-		if ranks[i] == rankNone && !c.Dropped && !m.metadata[i] && !slices.Contains(m.schema.Key, i) && !slices.Contains(m.ignored, c.Name) {
-			columns = append(columns, i)
+		if ranks[i] == rankNone && !c.Dropped && !m.metadata[i] && !slices.Contains(m.schema.Key, i) {
+			m.unfilled = append(m.unfilled, i)
 		}
 	}
-	return columns, true
 }
 
 // isBareTruncate reports whether a record is a truncate event without its null row images, which Protobuf and some converters leave out.
@@ -197,7 +201,8 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	}
 	r, err := m.plain(s)
 	if after.hasFields() { // MongoDB's documents have any fields.
-		m.image, r.Omitted = s, s.omitted
+		r.Omitted = s.omitted
+		m.noteUnfilled(s)
 	}
 	if err == nil && op == "u" && !stream && !before.isNull() {
 		err = m.sameKey(before)

@@ -32,7 +32,7 @@ type Record struct {
 type Mapper struct {
 	// Lenient reads a field that does not fit its column as NULL.
 	Lenient bool
-	// Strict fails with ErrUnknownField for a field, of the row or of a composite value, that has a value and no column.
+	// Strict fails with ErrUnknownField for a field, of the row or of a composite value, that has a value and fills no wanted column.
 	Strict bool
 	// Unwanted, unless it is nil, says for each column that its value does not matter, so that no field fails to fit it.
 	Unwanted []bool
@@ -62,8 +62,9 @@ type Mapper struct {
 	conventions  bool // values without a schema are written as Debezium writes them
 	wrapper      bool // the shortcut has seen a field that may hold the row
 	unmatched    bool
-	isChange     bool     // see TakeIsChange
-	image        *matched // see TakeUnfilled
+	isChange     bool // see TakeIsChange
+	hasImage     bool // see TakeUnfilled
+	unfilled     []int
 	depth        int
 	budget       int // of Avro values
 	growth       row.Growth
@@ -80,10 +81,7 @@ func New(s *row.Schema, o Options) *Mapper {
 	m := &Mapper{schema: s, rowID: o.RowID, released: o.Released, session: o.Session, envelope: o.Relation[Envelope],
 		metadata: make([]bool, n), columns: make([]column, n), defaults: make(row.Row, n), values: make(row.Row, n)}
 	copy(m.defaults, o.Defaults)
-	m.replica = o.Replica
-	for name := range strings.SplitSeq(o.Relation[IgnoredFields], ",") {
-		m.ignored = append(m.ignored, strings.TrimSpace(name))
-	}
+	m.replica, m.ignored = o.Replica, ListIgnored(o.Relation)
 	if m.envelope == "" {
 		m.envelope = "auto"
 	}
@@ -112,6 +110,14 @@ func New(s *row.Schema, o Options) *Mapper {
 		m.flat = jsonrow.NewDecoder(nullable, jsonrow.Options{Defaults: m.defaults, HasDefault: slices.Repeat([]bool{true}, n), Other: m.flatField, Format: m.format()})
 	}
 	return m
+}
+
+// ListIgnored returns the names in the option IgnoredFields of a relation.
+func ListIgnored(options map[string]string) (names []string) {
+	for name := range strings.SplitSeq(options[IgnoredFields], ",") {
+		names = append(names, strings.TrimSpace(name))
+	}
+	return names
 }
 
 // SetDefault sets what column i takes when it has no field, from the next record on.

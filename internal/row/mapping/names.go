@@ -114,7 +114,7 @@ type matched struct {
 	// fields counts the record's fields, and filled the columns that have one. own counts the fields that fill a column and are no part of
 	// Debezium's change event.
 	fields, filled, own int
-	// hasUnknown is set if a field that is not null has no column.
+	// hasUnknown is set if a field that is not null fills no column.
 	hasUnknown bool
 	// omitted is the first field that needs a column and has none: see Record.Omitted.
 	omitted string
@@ -161,6 +161,10 @@ func (m *Mapper) match(d *datum, s *matched) error {
 		had := s.ranks[b.column]
 		if had == rankNone {
 			s.filled++
+		}
+		if m.Strict {
+			losesOne := had != rankNone && !v.isSame(&s.columns[b.column])
+			s.hasUnknown = s.hasUnknown || losesOne || !v.isNull() && m.isUnwanted(int(b.column))
 		}
 		if b.rank > had || b.rank == had && had != rankFolded {
 			s.columns[b.column], s.ranks[b.column] = v, b.rank

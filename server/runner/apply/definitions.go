@@ -80,6 +80,11 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 			return err
 		}
 	}
+	if after == nil && before.Kind == catalog.Rejected {
+		if err := a.batch.DropIndex(before.ID); err != nil { // See lacking.go.
+			return err
+		}
+	}
 	if after == nil && before.Kind == catalog.Table {
 		delete(a.streamChanges, before.ID)
 		if err := a.batch.DropIndex(before.ID); err != nil { // See unreported.go.

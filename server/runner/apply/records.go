@@ -108,10 +108,17 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	if a.skipReplayedTransaction(snap, e) {
 		return nil
 	}
+	var committed map[log.Partition]int64
+	if len(e.Commits) > 0 && !a.fromSQL && a.batch != nil {
+		committed = map[log.Partition]int64{}
+	}
 	err = a.readEffects(ctx, e, mustDecode, func(b log.PartitionBatch) error {
 		rel, _ := snap.ByTopic(b.Partition.Topic)
 		switch rel.Kind {
 		case catalog.Table:
+			if committed != nil {
+				committed[b.Partition] += int64(b.Records)
+			}
 			return a.applyTableBatch(rel, b, attached)
 		case catalog.Stream:
 			return a.applyStreamBatch(snap, rel, b)
@@ -122,7 +129,10 @@ func (a *Applier) applyRecords(ctx context.Context, e *log.Entry) error {
 	if err != nil || tablesDone {
 		return err
 	}
-	return a.resolveBlocked()
+	if err := a.resolveBlocked(); err != nil {
+		return err
+	}
+	return a.addOvertaken(ctx, e, committed)
 }
 
 // readEffects calls visit with each record batch that takes effect with the append e, if wanted returns true for its topic. That includes the
@@ -245,6 +255,9 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 	}
 	snap := a.o.Catalog.Current()
 	if err := a.removeRetried(rel, d.Retried); err != nil {
+		return err
+	}
+	if err := a.storeLacking(snap, rel, d); err != nil {
 		return err
 	}
 	if d.Truncates(snap, rel) {

@@ -1,30 +1,56 @@
 package apply
 
 import (
+	"context"
+
 	"github.com/miracledb/miracledb/internal/row"
+	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/sql/ingest"
 	"github.com/miracledb/miracledb/views/catalog"
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file lists the rows that a cascade has changed, until their table's topic has a record of them (ingest.CascadeRecord). The list is the
-// index that has the table's id. An entry is a row's key, and its value is a row with only the key columns, which a tombstone needs.
+// This file lists the rows whose last record in their table's topic is outdated, until the topic has a new one (ingest.CascadeRecord). A cascade
+// has changed them, or an overtaken transaction has. The list is the index that has the table's id. An entry is a row's key, and its value is a
+// row with only the key columns, which a tombstone needs.
 
 // writeEffect writes a change that the action of a foreign key has caused.
 func (a *Applier) writeEffect(f *effect) error {
 	if err := a.writeRow(&f.RecordChange); err != nil || !ingest.ReportsCascades(f.Relation) {
 		return err
 	}
-	version := f.Row
-	if version == nil {
-		version = f.old
+	if f.Row == nil {
+		return a.addUnreported(f.Relation, f.old)
 	}
-	key := make(row.Row, len(version))
-	for _, column := range f.Relation.Key {
-		key[column] = version[column]
+	return a.addUnreported(f.Relation, f.Row)
+}
+
+// addOvertaken lists the rows for which the transactions that a producer commits with e are overtaken. applied counts the offsets that
+// they have in each partition of a table.
+func (a *Applier) addOvertaken(ctx context.Context, e *log.Entry, applied map[log.Partition]int64) error {
+	for _, t := range e.Commits {
+		table, _ := a.o.Catalog.Current().ByTopic(t.Partition.Topic)
+		if own := applied[t.Partition]; own == 0 || own == t.Marker-t.First || !ingest.ReportsCascades(table) {
+			continue
+		}
+		codec, err := a.codecOf(table)
+		if err != nil { // It has rejected the records.
+			continue
+		}
+		if err := codec.EachOvertaken(ctx, a.o.Log, t, e.Position, func(r row.Row) error { return a.addUnreported(table, r) }); err != nil {
+			return err
+		}
 	}
-	a.noteUnreported(f.Relation)
-	return a.batch.SetIndex(f.Relation.ID, f.Key, rows.Encode(key))
+	return nil
+}
+
+func (a *Applier) addUnreported(table *catalog.Relation, r row.Row) error {
+	key := make(row.Row, len(r))
+	for _, column := range table.Key {
+		key[column] = r[column]
+	}
+	a.noteUnreported(table)
+	return a.batch.SetIndex(table.ID, rows.Key(nil, table, key), rows.Encode(key))
 }
 
 // removeReported removes the rows from the list whose present version a record has reported.
