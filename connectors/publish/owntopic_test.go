@@ -18,6 +18,12 @@ func TestATablesOwnTopicAddsUp(t *testing.T) {
 		{"PRIMARY KEY", "DELETE FROM @ WHERE id = 2; ALTER TABLE @ ALTER id TYPE bigint; DELETE FROM @ WHERE id = 3"},
 		{"PRIMARY KEY", "TRUNCATE @; INSERT INTO @ VALUES (3, 3); ALTER TABLE @ ALTER v TYPE bigint"},
 		{"PRIMARY KEY", "ALTER TABLE @ RENAME v TO w"},
+		{"PRIMARY KEY", "ALTER TABLE @ DROP v; ALTER TABLE @ ADD v int"},
+		{"", "ALTER TABLE @ RENAME v TO w; COMMIT; ALTER TABLE @ DROP w; COMMIT; ALTER TABLE @ ADD v text; DELETE FROM @ WHERE id = 1"},
+		{"PRIMARY KEY", "ALTER TABLE @ RENAME v TO w; COMMIT; ALTER TABLE @ ADD v int"},
+		{"PRIMARY KEY", "ALTER TABLE @ ADD w int DEFAULT 5; ALTER TABLE @ ALTER w SET DEFAULT 7"},
+		{"PRIMARY KEY", "ALTER TABLE @ ADD w int DEFAULT 5; COMMIT; ALTER TABLE @ ALTER w DROP DEFAULT"},
+		{"PRIMARY KEY", "ALTER TABLE @ ADD w int; COMMIT; ALTER TABLE @ ALTER w SET DEFAULT 7"},
 	} {
 		name := fmt.Sprint("t", i)
 		named := strings.NewReplacer("@", name).Replace
@@ -25,7 +31,7 @@ func TestATablesOwnTopicAddsUp(t *testing.T) {
 			named(test.migration), named("CREATE TABLE @_was (LIKE @ INCLUDING ALL); INSERT INTO @_was TABLE @"))
 		nodetest.Expect(t, c, named("SELECT count(*) FROM @__rejected"), "0")
 		nodetest.Exec(t, c, named("DROP TABLE @"))
-		if !strings.Contains(test.migration, "RENAME") {
+		if test.key != "" && !strings.HasSuffix(test.migration, "TO w") || strings.Contains(test.migration, "ADD PRIMARY") {
 			nodetest.Expect(t, c, differs(lastOfKeys(name, ""), name+"_was"), "")
 		}
 		nodetest.Exec(t, c, named("CREATE TABLE @ (LIKE @_was INCLUDING ALL)"))

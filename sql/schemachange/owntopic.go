@@ -1,6 +1,7 @@
 package schemachange
 
 import (
+	"reflect"
 	"slices"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -10,6 +11,7 @@ import (
 	"github.com/miracledb/miracledb/sql/plan"
 	"github.com/miracledb/miracledb/sql/txn"
 	"github.com/miracledb/miracledb/views/catalog"
+	"github.com/miracledb/miracledb/views/rows"
 )
 
 // This file keeps a table's own topic equal to the table through its definitions, for consumers and for a later declaration over the topic.
@@ -72,6 +74,54 @@ func (d *definer) reportCascades(rel *catalog.Relation) error {
 		return nil
 	}
 	return d.s.session.Tx().ReportCascades(d.ctx, committed, d.s.db.o.Clock.Now(), d.s.session.LockTimeout())
+}
+
+// reportDefaults comes before a table is dropped and its topic is kept. If a record may lack a field whose column has had another default,
+// it writes all rows again, so that the same declaration reads the same rows.
+func (d *definer) reportDefaults(rel *catalog.Relation) error {
+	s := d.s
+	table, exists := s.db.o.Catalog.Current().ByID(rel.ID)
+	if !exists || table.Kind != catalog.Table || !slices.ContainsFunc(s.db.o.Catalog.Layouts(table), func(l catalog.Layout) bool { return hasOtherDefaults(l.Relation, table) }) {
+		return nil
+	}
+	if may, err := s.mayRepeatRows(d.ctx, table); !may || err != nil {
+		return err
+	}
+	if err := d.freeze(table.ID); err != nil {
+		return err
+	}
+	topic, _ := s.db.o.Log.TopicByID(table.Topic)
+	produced, err := ingest.FollowProducers(d.ctx, s.db.o.Log, topic, table)
+	if err != nil {
+		return err
+	}
+	now := s.db.o.Clock.Now()
+	return s.session.Writes().EachCommitted(d.ctx, table, func(key []byte, r row.Row) error {
+		record, err := ingest.CascadeRecord(produced, key, rows.Encode(r), r, topic.Partitions, now)
+		if err != nil {
+			return err
+		}
+		if err := s.session.Tx().Write(txn.Change{Relation: ingest.RawRecords, New: record}); err != nil {
+			return err
+		}
+		return s.fits()
+	})
+}
+
+// hasOtherDefaults reports whether a record without a field has given its row another value under an earlier definition of a table.
+func hasOtherDefaults(was, is *catalog.Relation) bool {
+	for i, c := range is.Columns {
+		switch {
+		case c.Hidden || c.Generated != "":
+		case i < len(was.Columns):
+			if was.Columns[i].Default != c.Default {
+				return true
+			}
+		case c.Default != "" && c.Const == nil, !reflect.DeepEqual(c.Before, c.Const):
+			return true
+		}
+	}
+	return false
 }
 
 // listFormerNames returns the earlier names of a relation's columns by their present names, for the raw relation of its topic.

@@ -13,7 +13,8 @@ import (
 )
 
 // A new name for a column or a label changes no stored row, but it outdates records of a table's own topic. If the records' keys change, the
-// table is rewritten, which retires the old keys (owntopic.go). Otherwise the rows with a renamed label are written again as they are.
+// table is rewritten, which retires the old keys (owntopic.go). Otherwise the rows are written again as they are: those with a renamed label,
+// or all if a column takes a name that older records have for another.
 
 // hasOtherLabels reports whether a later version of a type spells a label of an enum otherwise.
 func hasOtherLabels(is, was row.Type) bool {
@@ -98,10 +99,25 @@ func listRelabeled(was, is *catalog.Relation) (columns []int) {
 
 func isRelabeled(was, is *catalog.Relation) bool { return listRelabeled(was, is) != nil }
 
-// WriteRelabeled comes before the commit of a transaction. It writes the rows again that have a renamed label, and that the transaction has
-// not written itself.
-func (s *Changer) WriteRelabeled(ctx context.Context) error {
-	if !slices.ContainsFunc(s.records(), func(r *catalog.Record) bool { return r.Type != nil }) {
+// reusesName reports whether a column of a committed table has got a name under which records may have another column's values.
+func (s *Changer) reusesName(was, is *catalog.Relation) bool {
+	for i, c := range is.Columns {
+		if c.Hidden || i < len(was.Columns) && was.Columns[i].Name == c.Name {
+			continue
+		}
+		for _, earlier := range s.db.o.Catalog.Layouts(was) {
+			if other := earlier.ColumnIndex(c.Name); other >= 0 && other != i {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// WriteRenamed comes before the commit of a transaction. It writes the rows again whose records new names have outdated, and that the
+// transaction has not written itself.
+func (s *Changer) WriteRenamed(ctx context.Context) error {
+	if !slices.ContainsFunc(s.records(), func(r *catalog.Record) bool { return r.Type != nil || r.Relation != nil && r.Version > 1 }) {
 		return nil
 	}
 	committed, err := s.refreshedBase()
@@ -109,22 +125,39 @@ func (s *Changer) WriteRelabeled(ctx context.Context) error {
 		return err
 	}
 	d, tx := &definer{s: s, ctx: ctx}, s.session.Tx()
-	for _, is := range s.listRedefinedTables(committed, isRelabeled) {
+	for _, is := range s.listRedefinedTables(committed, func(was, is *catalog.Relation) bool { return isRelabeled(was, is) || s.reusesName(was, is) }) {
 		was, _ := committed.ByID(is.ID)
+		all := s.reusesName(was, is) && !tx.Truncated(is.ID)
+		if all {
+			if all, err = s.mayRepeatRows(ctx, was); err != nil {
+				return err
+			}
+		}
+		if !all && !isRelabeled(was, is) {
+			continue
+		}
 		if err := d.freeze(is.ID); err != nil {
 			return err
 		}
-		if err := tx.Rewrite(is.ID, is.ID, func() error { return s.writeRelabeledRows(ctx, was, is) }); err != nil {
+		if err := tx.Rewrite(is.ID, is.ID, func() error { return s.writeRenamedRows(ctx, was, is, all) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *Changer) writeRelabeledRows(ctx context.Context, was, is *catalog.Relation) error {
+// mayRepeatRows reports whether the server may write a table's rows to its topic again. A topic that the table has not created is its producers'.
+func (s *Changer) mayRepeatRows(ctx context.Context, table *catalog.Relation) (bool, error) {
+	if !ingest.ReportsCascades(table) {
+		return false, nil
+	}
+	return s.createdTopic(ctx, table)
+}
+
+func (s *Changer) writeRenamedRows(ctx context.Context, was, is *catalog.Relation, all bool) error {
 	tx, columns := s.session.Tx(), listRelabeled(was, is)
 	return s.session.Writes().EachCommitted(ctx, is, func(key []byte, r row.Row) error {
-		isOutdated := slices.ContainsFunc(columns, func(i int) bool {
+		isOutdated := all || slices.ContainsFunc(columns, func(i int) bool {
 			return !r[i].IsNull() && r[i].Text(was.Columns[i].Type) != r[i].Text(is.Columns[i].Type)
 		})
 		if _, isWritten := tx.Own(is.ID, key); isWritten || !isOutdated {

@@ -407,7 +407,7 @@ func (s *Session) completeChanges(ctx context.Context) error {
 	if err := s.changer.BeginMembers(ctx); err != nil {
 		return err
 	}
-	return s.changer.WriteRelabeled(ctx)
+	return s.changer.WriteRenamed(ctx)
 }
 
 // append writes the transaction to the log.
