@@ -124,6 +124,8 @@ type Database struct {
 	lostRows sync.Map
 	// produced has the log.Partitions for which hasProducer has returned true.
 	produced sync.Map
+	// columnStarts has the columnStarts of relations by their topics.
+	columnStarts sync.Map
 	// seenKeys has the seenKeys of each table by its id.
 	seenKeys sync.Map
 

@@ -81,9 +81,14 @@ func (d *Database) screen(ctx context.Context, p log.Partition, batches []byte) 
 	if err != nil {
 		return nil, err
 	}
+	starts, err := d.findColumnStarts(ctx, rel)
+	if err != nil {
+		return nil, err
+	}
 	size := 0
 	for b, err := range record.Batches(batches) {
 		if err == nil && !b.Control() {
+			fields.SetAdded(d.listAddedColumns(starts, len(rel.Columns), p, b.BaseOffset))
 			err = d.screenBatch(ctx, fields, p, b, rejected)
 		}
 		if err != nil && size == 0 {

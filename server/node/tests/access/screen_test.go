@@ -93,3 +93,43 @@ func TestAGrantOpensOnlyTheRecordsThatAreRows(t *testing.T) {
 	fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "reader"), "TABLE junktable__rejected", "42501", "TABLE junkstream__rejected", "42501")
 	fixture.WantOutcomes(t, fixture.ConnectAs(t, s, "auditor"), "SELECT _value FROM junktable__rejected", "classified")
 }
+
+func TestAGrantOpensNoFieldThatItsColumnLacks(t *testing.T) {
+	s := nodetest.Start(t)
+	admin := s.Connect(t)
+	nodetest.Exec(t, admin, "CREATE USER reader; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader")
+	producer := fixture.NewKafkaClient(t, s.Kafka, kgo.ProducerLinger(0))
+	const columns, wider = "id int, name text, size int GENERATED ALWAYS AS (length(name)) STORED", `{"id": 1, "pay": 77}`
+	const table, stream = "(" + columns + ", PRIMARY KEY (id))", "(" + columns + ") WITH (append_only)"
+	cases := map[string]struct {
+		definition, before, change, after string
+		isOpen                            bool
+	}{
+		"folded":    {definition: table, before: `{"id": 1, "name": "Ann", "NAME": "classified"}`},
+		"repeated":  {definition: stream, before: `{"id": 1, "name": "classified", "name": "Ann"}`},
+		"both":      {definition: stream, before: `{"id": 1, "name": "Ann", "NAME": "Ann"}`, isOpen: true},
+		"generated": {definition: stream, before: `{"id": 1, "name": "Ann", "size": 77}`},
+		"agreeing":  {definition: table, before: `{"id": 1, "name": "Ann", "size": 3}`, isOpen: true},
+		"added":     {definition: table, before: wider, change: "ADD pay int"},
+		"rewritten": {definition: table, before: wider, change: "ADD pay int, ALTER id TYPE bigint USING id + 0"},
+		"unfilled":  {definition: stream, before: wider, change: "ADD pay int OPTIONS (backfill 'false')"},
+		"filled":    {definition: stream, before: wider, change: "ADD pay int", isOpen: true},
+		"later":     {definition: table, before: `{"id": 2}`, change: "ADD pay int", after: wider, isOpen: true},
+	}
+	for name, c := range cases {
+		nodetest.Exec(t, admin, "CREATE TABLE t"+name+" "+c.definition)
+		fixture.Send(t, producer, &kgo.Record{Topic: "t" + name, Value: []byte(c.before)})
+		if c.change != "" {
+			nodetest.Exec(t, admin, "ALTER TABLE t"+name+" "+c.change)
+		}
+		if c.after != "" {
+			fixture.Send(t, producer, &kgo.Record{Topic: "t" + name, Value: []byte(c.after)})
+		}
+	}
+	nodetest.Exec(t, admin, "ALTER USER reader PASSWORD 'secret'")
+	for name, c := range cases {
+		if status, answer := fixture.Request(t, s, "reader", "GET", "/v1/topics/t"+name+"/records", ""); (status == http.StatusOK) != c.isOpen {
+			t.Errorf("%s: %d %s", name, status, answer)
+		}
+	}
+}
