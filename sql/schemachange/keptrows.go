@@ -64,9 +64,6 @@ func (d *definer) hasEmitted(view *catalog.Relation) bool {
 // findExpired returns a stream or append-only view that a view reads and that has lost rows by its retention; nil if there is none.
 // The answer holds until the transaction ends.
 func (d *definer) findExpired(view *catalog.Relation) *catalog.Relation {
-	hasLostRows := func(_ *version.Version, columns *columnar.Relation) bool {
-		return columns != nil && columns.History.Expired != log.Position{}
-	}
 	for _, id := range view.DependsOn {
 		in, ok := d.s.db.o.Catalog.Current().ByID(id)
 		mayLoseRows := ok && in.OnlyAdds() && in.Expires()
@@ -75,6 +72,10 @@ func (d *definer) findExpired(view *catalog.Relation) *catalog.Relation {
 		}
 	}
 	return nil
+}
+
+func hasLostRows(_ *version.Version, columns *columnar.Relation) bool {
+	return columns != nil && columns.History.Expired != log.Position{}
 }
 
 // holdRows keeps the rows of a relation from expiring until the transaction ends. It fails if the views are too far behind to confirm that.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"slices"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
@@ -12,12 +13,12 @@ import (
 )
 
 // A dump has no hidden columns, and its reload gives every event another place and time. So pg_dump gets no rows of a stream if a definition
-// reads those. Nor does it get those of a stream of lines, which it could not reload.
+// reads those, or if the rows would not give its views again. Nor does it get those of a stream of lines, which it could not reload.
 
 const backupHint = "Use miracledb backup, or leave the rows out with --exclude-table-data."
 
 // checkDump fails with 0A000 if a statement of pg_dump reads the rows of such a stream. pg_dump uses COPY, or a cursor with --inserts.
-func (s *Session) checkDump(statement plan.Statement) (err error) {
+func (s *Session) checkDump(ctx context.Context, statement plan.Statement) (err error) {
 	var query plan.Node
 	switch st := statement.(type) {
 	case *plan.Copy:
@@ -31,7 +32,7 @@ func (s *Session) checkDump(statement plan.Statement) (err error) {
 	}
 	plan.EachNode(query, func(n plan.Node) {
 		scan, ok := n.(*plan.Scan)
-		if !ok {
+		if !ok || scan.Relation.Kind != catalog.Stream {
 			return
 		}
 		if format := scan.Relation.Options["format"]; format == "csv" || format == "text" {
@@ -41,6 +42,10 @@ func (s *Session) checkDump(statement plan.Statement) (err error) {
 			err = errs.SQL(codes.FeatureNotSupported, "cannot dump the rows of stream %q, because %q depends on their %s", scan.Relation.Name, reader.Name, column).
 				WithDetail("A dump lacks that column, and a reload would give it other values.").
 				WithHint(backupHint)
+		} else if view, why := s.changer.FindUnreloadable(ctx, scan.Relation, s.db.o.Circuits.Status); view != nil {
+			err = errs.SQL(codes.FeatureNotSupported, "cannot dump the rows of stream %q, because %q %s", scan.Relation.Name, view.Name, why).
+				WithDetail("A reload computes everything again from the dumped rows.").
+				WithHint(backupHint)
 		}
 	})
 	return err
@@ -48,9 +53,6 @@ func (s *Session) checkDump(statement plan.Statement) (err error) {
 
 // findPlaceReader returns a relation whose definition reads one of a stream's catalog.PlaceColumns, and that column. It returns nil for none.
 func findPlaceReader(snap *catalog.Snapshot, stream *catalog.Relation) (reader *catalog.Relation, column string) {
-	if stream.Kind != catalog.Stream {
-		return nil, ""
-	}
 	find := func(isRead func(column int) bool) string {
 		for i, c := range stream.Columns {
 			if c.Hidden && slices.ContainsFunc(catalog.PlaceColumns, func(place catalog.Column) bool { return place.Name == c.Name }) && isRead(i) {

@@ -252,7 +252,7 @@ func (s *frame) execute(ctx context.Context, p *prepared, args []row.Value) (*re
 	if err := s.mayReadRejected(p); err != nil {
 		return nil, err
 	}
-	if err := s.checkDump(p.plan); err != nil {
+	if err := s.checkDump(ctx, p.plan); err != nil {
 		return nil, err
 	}
 	s.reads.Reads = p.calls.Reads
