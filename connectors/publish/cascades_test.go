@@ -120,24 +120,33 @@ func TestAnOvertakenTransactionEndsItsTopic(t *testing.T) {
 	expectInTopic(t, c, "tags")
 }
 
-func TestACascadeHasTheKeysAndPartitionsOfItsProducers(t *testing.T) {
+func TestTheServerWritesTheKeysAndPartitionsOfItsProducers(t *testing.T) {
 	s := nodetest.Start(t)
 	c := s.Connect(t)
-	nodetest.Exec(t, c, strings.ReplaceAll(family, "@", ""),
-		"CREATE TABLE tags (LIKE lines INCLUDING ALL, FOREIGN KEY (of) REFERENCES orders ON DELETE CASCADE) WITH (keep_topic, partitions = 5)")
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.DefaultProduceTopic("tags"),
-		kgo.RecordPartitioner(kgo.StickyKeyPartitioner(kgo.SaramaHasher(crc32.ChecksumIEEE))))
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(kgo.SaramaHasher(crc32.ChecksumIEEE))))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	var tags []*kgo.Record
-	for id := range 30 {
-		tags = append(tags, kgo.KeyStringRecord(fmt.Sprintf(`{"id":%d}`, id), fmt.Sprintf(`{"id": %d, "of": %d}`, id, 1+id%3)))
+	for i, statement := range []string{"", "DELETE FROM @orders WHERE id = 1", "UPDATE @tags SET id = id + 100 WHERE id < 10", "TRUNCATE @tags",
+		"ALTER TABLE @tags ALTER of TYPE bigint; COMMIT; DELETE FROM @tags WHERE id < 10", "ALTER TABLE @tags RENAME id TO k; COMMIT; DELETE FROM @tags WHERE k < 10"} {
+		named := strings.NewReplacer("@", fmt.Sprint("t", i)).Replace
+		nodetest.Exec(t, c, named("CREATE TABLE @orders (id int PRIMARY KEY, code text); INSERT INTO @orders VALUES (1), (2), (3)"),
+			named("CREATE TABLE @tags (id int PRIMARY KEY, of int REFERENCES @orders ON DELETE CASCADE) WITH (keep_topic, partitions = 5)"))
+		var tags []*kgo.Record
+		for id := range 30 {
+			tags = append(tags, &kgo.Record{Topic: named("@tags"), Key: fmt.Appendf(nil, `{"id":%d}`, id), Value: fmt.Appendf(nil, `{"id": %d, "of": %d}`, id, 1+id%3)})
+		}
+		if err := client.ProduceSync(t.Context(), tags...).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		if statement == "" {
+			cascade(t, s, named("@orders"))
+		} else {
+			nodetest.Exec(t, c, named(statement))
+		}
+		expectInTopic(t, c, named("@tags"))
+		nodetest.Exec(t, c, named("DROP TABLE @tags"))
+		nodetest.Expect(t, c, named("SELECT _key FROM @tags GROUP BY _key HAVING count(DISTINCT _partition) > 1"), "")
 	}
-	if err := client.ProduceSync(t.Context(), tags...).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
-	cascade(t, s, "orders")
-	expectInTopic(t, c, "tags")
 }

@@ -2,16 +2,13 @@ package ingest
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/miracledb/miracledb/internal/row"
-	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 	"github.com/miracledb/miracledb/views/catalog"
 )
@@ -25,18 +22,6 @@ import (
 func ReportsCascades(table *catalog.Relation) bool {
 	format := table.Options["format"]
 	return table.Keyed() && !table.OverExternalTopic && (format == "" || format == "json") && checkFit(table) == nil
-}
-
-// FollowProducers returns a definition under which CascadeRecord gives a table's rows the keys and partitions of its topic's newest records.
-func FollowProducers(ctx context.Context, l log.Log, topic log.Topic, table *catalog.Relation) (*catalog.Relation, error) {
-	options, _, err := KeyOptions(ctx, l, topic, table)
-	if err != nil || len(options) == 0 {
-		return table, err
-	}
-	maps.Copy(options, table.Options)
-	followed := *table
-	followed.Options = options
-	return &followed, nil
 }
 
 // Report says which version of a row a record with cascadedHeader has.

@@ -76,7 +76,9 @@ func TestAColumnThatTheSourceDropsIsAnAlarm(t *testing.T) {
 	s.Stop(t)
 	s = connect(t, nodetest.StartOn(t, s.Data))
 	s.expectAlarm("t", `column \"note\"`)
-	s.exec("ALTER TABLE t DROP note")
+	s.exec("ALTER TABLE t RENAME note TO remark")
+	s.expectAlarm("t", `column \"remark\"`)
+	s.exec("ALTER TABLE t DROP remark")
 	s.expectAlarm("t", "")
 
 	s.send(updated("t", 2, `"n":5`))

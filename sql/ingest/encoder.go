@@ -37,6 +37,8 @@ type Encoder struct {
 	// one after the other, so every reader then gets the events in the order of writing. An Encoder with this option must be read with
 	// Finish, not with Take.
 	EventsInOrder bool
+	// Follow, if it is not nil, returns the definition by whose options a relation's records are keyed and partitioned.
+	Follow func(*catalog.Relation) *catalog.Relation
 	// Envelope, if it is not nil, belongs to the record of the next row. It also needs Finish.
 	Envelope *Envelope
 
@@ -45,8 +47,9 @@ type Encoder struct {
 	writers        map[log.Partition]*partitionWriter // the last of each partition
 	order          []*partitionWriter
 	lastEvent      map[log.TopicID]*partitionWriter
-	layout         *recordLayout // of the last row
-	partitionCount int32         // partitions of its topic
+	relation       *catalog.Relation // of the last row
+	layout         *recordLayout     // of that relation
+	partitionCount int32             // partitions of its topic
 	decoded        Decoded
 	buf, key       []byte
 	size           int
@@ -224,8 +227,12 @@ func (e *Encoder) Record(rel *catalog.Relation, old, r row.Row) (index int32, er
 		return e.addRaw(r)
 	}
 	// A transaction writes a keyed stream under its AsTable definition, whose field Stream leads back to the stream.
-	if rel = cmp.Or(rel.Stream, rel); e.layout == nil || e.layout.rel != rel {
-		e.layout, e.partitionCount = recordLayoutOf(rel), e.partitions(rel.Topic)
+	if rel = cmp.Or(rel.Stream, rel); e.relation != rel {
+		followed := rel
+		if e.Follow != nil {
+			followed = e.Follow(rel)
+		}
+		e.relation, e.layout, e.partitionCount = rel, recordLayoutOf(followed), e.partitions(rel.Topic)
 	}
 	s := e.layout
 	if s.refusal != nil {

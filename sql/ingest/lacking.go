@@ -20,7 +20,12 @@ func (c *Codec) noteLacking(d *Decoded, r *record.Record, isApplied bool) {
 		return
 	}
 	unfilled, hasRow := c.decoder.values.TakeUnfilled()
-	if !hasRow || !isApplied || hasHeader(*r, retriedHeader) {
+	if !hasRow || !isApplied {
+		return
+	}
+	lacks := slices.ContainsFunc(unfilled, func(i int) bool { return needsField(&c.Relation.Columns[i]) })
+	// A retried event is not the newest. It only shows that a corrected definition has a field for each column.
+	if lacks && hasHeader(*r, retriedHeader) {
 		return
 	}
 	d.HasSourceRow, d.Lacking = true, d.Lacking[:0]
@@ -38,7 +43,8 @@ func FindLacking(table *catalog.Relation, names []string) string {
 	ignored := mapping.ListIgnored(table.Options)
 	for i := range table.Columns {
 		c := &table.Columns[i]
-		if needsField(c) && slices.Contains(names, c.Name) && !slices.Contains(ignored, c.Name) {
+		isNamed := func(name string) bool { return name == c.Name || slices.Contains(c.Former, name) }
+		if needsField(c) && slices.ContainsFunc(names, isNamed) && !slices.Contains(ignored, c.Name) {
 			return c.Name
 		}
 	}

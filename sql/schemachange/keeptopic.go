@@ -47,14 +47,19 @@ func (s *Changer) createdTopic(ctx context.Context, rel *catalog.Relation) (bool
 	if rel.CreatedTopic || rel.Starts != nil || !rel.IsTableOrStream() {
 		return rel.CreatedTopic, nil
 	}
-	if _, isRead := s.topicOrigins[rel.Topic.String()]; !isRead {
+	return s.isTopicOfRelation(ctx, rel.Topic)
+}
+
+// isTopicOfRelation reports whether some table or stream is known to have created a topic.
+func (s *Changer) isTopicOfRelation(ctx context.Context, topic log.TopicID) (bool, error) {
+	if _, isRead := s.topicOrigins[topic.String()]; !isRead {
 		origins, err := readTopicOrigins(ctx, s.db.o.Log)
 		if err != nil {
 			return false, err
 		}
 		s.topicOrigins = origins
 	}
-	return s.topicOrigins[rel.Topic.String()], nil
+	return s.topicOrigins[topic.String()], nil
 }
 
 // readTopicOrigins returns, by the id of each topic in the catalog's history, whether a table or stream is known to have created it.

@@ -41,9 +41,10 @@ func (d *definer) retireKeys(st *plan.Alter, old, next *catalog.Relation) (some 
 		return false, nil
 	}
 	topic, _ := s.db.o.Log.TopicByID(committed.Topic)
-	now := s.db.o.Clock.Now().UnixMilli()
+	follow := s.db.o.Sequencer.Followed
+	produced, now := follow(committed), s.db.o.Clock.Now().UnixMilli()
 	retire := func(_ []byte, r row.Row) error {
-		tombstone, err := ingest.RetiredKey(committed, r, topic.Partitions, now)
+		tombstone, err := ingest.RetiredKey(produced, r, topic.Partitions, now)
 		if err != nil {
 			return err
 		}
@@ -53,7 +54,7 @@ func (d *definer) retireKeys(st *plan.Alter, old, next *catalog.Relation) (some 
 		}
 		return s.fits()
 	}
-	all, isUntouched := changesRecordKeys(st, old, next), tx.OnlyRewrote(old.ID) || s.isCommitted(old) && !tx.Changed(old.ID)
+	all, isUntouched := changesRecordKeys(st, follow(old), follow(next)), tx.OnlyRewrote(old.ID) || s.isCommitted(old) && !tx.Changed(old.ID)
 	if err := s.db.o.Sequencer.EachUnreported(d.ctx, committed, nil, retire); err != nil || !all && isUntouched {
 		return some, err
 	}
@@ -91,11 +92,7 @@ func (d *definer) reportDefaults(rel *catalog.Relation) error {
 		return err
 	}
 	topic, _ := s.db.o.Log.TopicByID(table.Topic)
-	produced, err := ingest.FollowProducers(d.ctx, s.db.o.Log, topic, table)
-	if err != nil {
-		return err
-	}
-	now := s.db.o.Clock.Now()
+	produced, now := s.db.o.Sequencer.Followed(table), s.db.o.Clock.Now()
 	return s.session.Writes().EachCommitted(d.ctx, table, func(key []byte, r row.Row) error {
 		record, err := ingest.CascadeRecord(produced, key, rows.Encode(r), r, topic.Partitions, now)
 		if err != nil {
@@ -114,7 +111,7 @@ func hasOtherDefaults(was, is *catalog.Relation) bool {
 		switch {
 		case c.Hidden || c.Generated != "":
 		case i < len(was.Columns):
-			if was.Columns[i].Default != c.Default {
+			if was.Columns[i].Default != c.Default || was.Columns[i].Generated != "" {
 				return true
 			}
 		case c.Default != "" && c.Const == nil, !reflect.DeepEqual(c.Before, c.Const):

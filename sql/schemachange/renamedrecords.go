@@ -3,6 +3,7 @@ package schemachange
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
@@ -25,10 +26,11 @@ func hasOtherLabels(is, was row.Type) bool {
 }
 
 // respellsKeys reports whether new names give the rows of a table other keys in its topic.
-func respellsKeys(was, is *catalog.Relation) bool {
+func (s *Changer) respellsKeys(was, is *catalog.Relation) bool {
+	follow := s.db.o.Sequencer.Followed
 	return slices.Equal(was.Key, is.Key) && slices.ContainsFunc(is.Key, func(i int) bool {
 		then, now := &was.Columns[i], &is.Columns[i]
-		return now.Name != then.Name && !ingest.SameKeys(was, is) || hasOtherLabels(now.Type, then.Type) || !hasSameFieldNames(now.Type, then.Type)
+		return now.Name != then.Name && !ingest.SameKeys(follow(was), follow(is)) || hasOtherLabels(now.Type, then.Type) || !hasSameFieldNames(now.Type, then.Type)
 	})
 }
 
@@ -66,7 +68,7 @@ func (s *Changer) followNames(ctx context.Context, before *catalog.Snapshot, ear
 // renewRespelledKeys rewrites the tables whose record keys have other names than in an earlier catalog.
 func (d *definer) renewRespelledKeys(before *catalog.Snapshot) error {
 	s := d.s
-	for _, table := range s.listRedefinedTables(before, respellsKeys) {
+	for _, table := range s.listRedefinedTables(before, s.respellsKeys) {
 		committed, exists := s.db.o.Catalog.Current().ByID(s.committedID(table))
 		if !exists {
 			continue
@@ -106,8 +108,10 @@ func (s *Changer) reusesName(was, is *catalog.Relation) bool {
 			continue
 		}
 		for _, earlier := range s.db.o.Catalog.Layouts(was) {
-			if other := earlier.ColumnIndex(c.Name); other >= 0 && other != i {
-				return true
+			for j, other := range earlier.Columns {
+				if j != i && (other.Name == c.Name || strings.ToLower(other.Name) == c.Name || slices.Contains(other.Former, c.Name)) {
+					return true
+				}
 			}
 		}
 	}
@@ -146,12 +150,12 @@ func (s *Changer) WriteRenamed(ctx context.Context) error {
 	return nil
 }
 
-// mayRepeatRows reports whether the server may write a table's rows to its topic again. A topic that the table has not created is its producers'.
+// mayRepeatRows reports whether the server may write a table's rows to its topic again. A topic that no table has created is its producers'.
 func (s *Changer) mayRepeatRows(ctx context.Context, table *catalog.Relation) (bool, error) {
-	if !ingest.ReportsCascades(table) {
-		return false, nil
+	if !ingest.ReportsCascades(table) || table.CreatedTopic {
+		return ingest.ReportsCascades(table), nil
 	}
-	return s.createdTopic(ctx, table)
+	return s.isTopicOfRelation(ctx, table.Topic)
 }
 
 func (s *Changer) writeRenamedRows(ctx context.Context, was, is *catalog.Relation, all bool) error {

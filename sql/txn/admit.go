@@ -257,6 +257,7 @@ func isTransactional(a log.Append) bool {
 // noteProducedRows records the row changes of a batch that a client has produced into table r. It keeps them in memory until they are
 // applied, if there is room (backlog.go), and aborts the transactions that hold conflicting locks. The caller holds mu.
 func (s *Sequencer) noteProducedRows(r *catalog.Relation, decoded *ingest.Decoded, t *log.Ticket) {
+	s.conventionOf(r.Topic).hasProducers.Store(true)
 	changes := decoded.Changes
 	// The function note keeps a changed row in memory. If there is no room, it only marks the row's table or index as having unapplied
 	// changes.

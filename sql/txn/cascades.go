@@ -47,28 +47,12 @@ func (s *Sequencer) EachUnreported(ctx context.Context, table *catalog.Relation,
 
 // ReportCascades adds the records that a table's topic lacks to the transaction.
 func (tx *Tx) ReportCascades(ctx context.Context, table *catalog.Relation, now time.Time, timeout time.Duration) error {
-	report := tx.newReporter(table, now, timeout)
-	return tx.seq.EachUnreported(ctx, table, nil, func(key []byte, r row.Row) error { return report.add(ctx, key, r) })
+	return tx.seq.EachUnreported(ctx, table, nil, func(key []byte, r row.Row) error { return tx.reportRow(ctx, table, key, r, now, timeout) })
 }
 
-// reporter writes the records of a table's unreported rows.
-type reporter struct {
-	tx    *Tx
-	table *catalog.Relation
-	// produced is the result of ingest.FollowProducers, or nil before the first row.
-	produced *catalog.Relation
-	now      time.Time
-	timeout  time.Duration
-}
-
-func (tx *Tx) newReporter(table *catalog.Relation, now time.Time, timeout time.Duration) *reporter {
-	return &reporter{tx: tx, table: table, now: now, timeout: timeout}
-}
-
-// add writes the record of a row as the transaction sees it. The lock keeps the record from following that of a newer version.
-func (p *reporter) add(ctx context.Context, key []byte, r row.Row) error {
-	tx, table := p.tx, p.table
-	if _, err := tx.LockNewest(ctx, table.ID, key, ToRead(plan.ForShare), p.timeout); err != nil {
+// reportRow writes the record of a row as the transaction sees it. The lock keeps the record from following that of a newer version.
+func (tx *Tx) reportRow(ctx context.Context, table *catalog.Relation, key []byte, r row.Row, now time.Time, timeout time.Duration) error {
+	if _, err := tx.LockNewest(ctx, table.ID, key, ToRead(plan.ForShare), timeout); err != nil {
 		return err
 	}
 	stored, _, err := tx.Newest(ctx, table.ID, key)
@@ -86,12 +70,7 @@ func (p *reporter) add(ctx context.Context, key []byte, r row.Row) error {
 		}
 	}
 	topic, _ := tx.seq.o.Log.TopicByID(table.Topic)
-	if p.produced == nil {
-		if p.produced, err = ingest.FollowProducers(ctx, tx.seq.o.Log, topic, table); err != nil {
-			return err
-		}
-	}
-	record, err := ingest.CascadeRecord(p.produced, key, stored, r, topic.Partitions, p.now)
+	record, err := ingest.CascadeRecord(tx.seq.Followed(table), key, stored, r, topic.Partitions, now)
 	if err != nil {
 		return err
 	}
@@ -131,14 +110,13 @@ func (s *Sequencer) reportSome(ctx context.Context, id delta.RelationID, from []
 	if !exists {
 		return nil, nil
 	}
-	report := tx.newReporter(table, now, -1)
 	var locked error
 	err := s.EachUnreported(ctx, table, from, func(key []byte, r row.Row) error {
 		if tx.Count() >= reportedRows || tx.Size() >= reportedBytes {
 			next = key
 			return errEnough
 		}
-		err := report.add(ctx, key, r)
+		err := tx.reportRow(ctx, table, key, r, now, -1)
 		if errors.Is(err, ErrLocked) {
 			locked, err = err, nil
 		}

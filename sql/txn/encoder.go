@@ -148,7 +148,7 @@ func (e *encoder) start(finishing bool) (err error) {
 		p.records = ingest.NewEncoder(e.now, e.partitions, 0)
 		p.records.Codec = record.Snappy
 	}
-	p.records.Replicated = e.tx.Replicated
+	p.records.Replicated, p.records.Follow = e.tx.Replicated, e.tx.seq.Followed
 	// The map tx.rewritten is shared only during the commit. Until then, statements may change it while the piece is encoded.
 	if finishing {
 		p.records.Rewritten, p.records.DeletedTopics = e.tx.rewritten, e.tx.listDeletedTopics()

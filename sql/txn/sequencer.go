@@ -87,7 +87,9 @@ type Sequencer struct {
 	heapIsBehind atomic.Bool
 	// producedIsBehind is the same for mu.producedAt.
 	producedIsBehind atomic.Bool
-	mu               struct {
+	// conventions has the *convention of each table's topic.
+	conventions sync.Map
+	mu          struct {
 		sync.Mutex
 		locks            lockTable
 		pending          resourceMap[*pendingRow]             // rows appended and not yet applied
