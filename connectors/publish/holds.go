@@ -60,10 +60,14 @@ func (p *Publisher) listHolds(keeps views.History, id delta.RelationID) (holds [
 	return holds
 }
 
-// HasUndelivered reports whether a partition is the queue of a webhook, and has a change below an offset that still waits.
+// HasUndelivered reports whether a partition has a change below an offset that a webhook has yet to get, in its queue or as a dead letter.
 func (p *Publisher) HasUndelivered(partition log.Partition, below int64) bool {
 	topic, _ := p.o.Log.TopicByID(partition.Topic)
 	return partition.Index == 0 && slices.ContainsFunc(p.o.Catalog.Current().Publications(), func(pub *catalog.Publication) bool {
+		if pub.Endpoint != "" && pub.Option("dead_letter_topic") == topic.Name {
+			hook := p.ledger.get(pub.ID)
+			return hook.Dead > hook.Settled && (hook.DeadTopic != topic.ID.String() || hook.DeadOffset < below)
+		}
 		if pub.Option("topic") != topic.Name {
 			return false
 		}

@@ -211,12 +211,7 @@ func TestDeleteRecordsLeavesWhatIsNotDelivered(t *testing.T) {
 	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", e.publication("enabled"), "INSERT INTO t VALUES (1), (2)")
 	e.answer(t, "1", 200)
 	waiting := e.answer(t, "2", 0)
-	deleteBefore := func(offset int64) error {
-		var below kadm.Offsets
-		below.AddOffset("p.changes", 0, offset, -1)
-		deleted, err := kadm.NewClient(fixture.NewKafkaClient(t, s.Kafka)).DeleteRecords(t.Context(), below)
-		return errors.Join(err, deleted.Error())
-	}
+	deleteBefore := func(offset int64) error { return deleteRecords(t, s, "p.changes", offset) }
 	for offset, want := range map[int64]error{1: nil, 2: kerr.PolicyViolation, -1: kerr.PolicyViolation} {
 		if err := deleteBefore(offset); !errors.Is(err, want) {
 			t.Errorf("before offset %d: %v, want %v", offset, err, want)
@@ -224,4 +219,33 @@ func TestDeleteRecordsLeavesWhatIsNotDelivered(t *testing.T) {
 	}
 	waiting.status <- 200
 	nodetest.Until(t, "the delivered changes can be deleted", func() bool { return deleteBefore(-1) == nil })
+}
+
+func TestAWebhookKeepsItsTopicsWhileChangesWait(t *testing.T) {
+	e := newEndpoint(t)
+	s := nodetest.StartWith(t, node.Config{WebhookHosts: []string{e.Listener.Addr().String()}})
+	c := s.Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", e.publication("max_attempts = 1"), "INSERT INTO t VALUES (1)")
+	e.answer(t, "1", 410)
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)")
+	nodetest.Refused(t, c, "ALTER PUBLICATION p SET (topic = 'other')", "55006")
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled)")
+	e.answer(t, "1", 500)
+	nodetest.Eventually(t, c, "SELECT dead_letters FROM miracledb_publications", "1")
+	nodetest.Refused(t, c, "ALTER PUBLICATION p SET (topic = 'other')", "55006")
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)")
+	nodetest.Refused(t, c, "ALTER PUBLICATION p SET (dead_letter_topic = 'other')", "55006")
+	if err := deleteRecords(t, s, "p.dead", -1); !errors.Is(err, kerr.PolicyViolation) {
+		t.Errorf("deleting a dead letter: %v", err)
+	}
+	nodetest.Exec(t, c, "SELECT discard_dead_letters('p')")
+	fixture.MustSucceed(t, deleteRecords(t, s, "p.dead", -1))
+	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (topic = 'other', dead_letter_topic = 'another')")
+}
+
+func deleteRecords(t *testing.T, s *nodetest.Server, topic string, before int64) error {
+	var below kadm.Offsets
+	below.AddOffset(topic, 0, before, -1)
+	deleted, err := kadm.NewClient(fixture.NewKafkaClient(t, s.Kafka)).DeleteRecords(t.Context(), below)
+	return errors.Join(err, deleted.Error())
 }

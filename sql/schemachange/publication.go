@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -26,6 +27,8 @@ type Publisher interface {
 	// Drain waits a limited time until a member, which is one relation of a publication, has sent all that is committed. It reports
 	// whether the member has.
 	Drain(ctx context.Context, m *catalog.Member) bool
+	// HasUndelivered reports whether a topic has a change below an offset that a webhook has yet to get, in its queue or as a dead letter.
+	HasUndelivered(p log.Partition, below int64) bool
 	// HasPlace reports whether a member has finished its copy and stored its progress.
 	HasPlace(m *catalog.Member) bool
 	// Difference prepares the records of a Succession of tables.
@@ -98,6 +101,14 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 		return err
 	}
 	changed := func(option string) bool { return p.Option(option) != old.Option(option) }
+	for _, option := range []string{"topic", "dead_letter_topic"} {
+		if !changed(option) {
+			continue
+		}
+		if err := d.checkDelivered(p.ID, option); err != nil {
+			return err
+		}
+	}
 	restart := slices.ContainsFunc([]string{"topic", "format", "types", "schemas", "decimals", "namespace"}, changed)
 	// The rows of a table get their new key by being sent again. Events are sent once, so they go on from where they are.
 	if changed(catalog.KeyOption) && (p.Publishes("update") || p.Publishes("delete")) {
@@ -110,6 +121,24 @@ func (s *Changer) definePublication(ctx context.Context, st *plan.DefinePublicat
 		return err
 	}
 	return d.lockTargets(&p)
+}
+
+// checkDelivered refuses to take the topic of an option from a webhook while changes wait in it, or may still arrive.
+func (d *definer) checkDelivered(id delta.RelationID, option string) error {
+	o := &d.s.db.o
+	p := o.Catalog.Current().PublicationByID(id)
+	if p == nil || p.Endpoint == "" {
+		return nil
+	}
+	if topic, exists := o.Log.Topic(p.Option(option)); exists && o.Publisher.HasUndelivered(log.Partition{Topic: topic.ID}, math.MaxInt64) {
+		return errs.SQL(codes.ObjectInUse, "cannot change %s of publication %q while it has undelivered changes", option, p.Name).
+			WithHint("Let the webhook get them, and replay or discard its dead letters. DROP PUBLICATION gives them up.")
+	}
+	if p.Is("enabled") {
+		return errs.SQL(codes.ObjectInUse, "cannot change %s of publication %q while it calls its webhook", option, p.Name).
+			WithHint("First commit ALTER PUBLICATION %q SET (enabled = false).", p.Name)
+	}
+	return nil
 }
 
 // lockTargets orders a publication among the definitions of other databases, which share the topics and the Iceberg tables with its own. Two
