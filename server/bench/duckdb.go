@@ -39,7 +39,7 @@ func startDuckDB(ctx context.Context, progress Progress) (*duckDB, error) {
 	python, err := installFromPyPI(ctx, "duckdb", duckVersion, progress)
 	if err != nil {
 		return nil, errs.New(errs.Unavailable, "DuckDB %s, which the answers are compared with: %w", duckVersion, err).
-			WithHint("It needs python3 with venv (apt-get install python3-venv) and PyPI.")
+			WithHint("It needs PyPI, and a python3 up to 3.14 with venv (apt-get install python3-venv).")
 	}
 	d := &duckDB{cmd: exec.Command(python, "-c", duckPeer, strconv.Itoa(runtime.NumCPU()))}
 	d.cmd.Stderr = &d.output
@@ -70,8 +70,9 @@ func installFromPyPI(ctx context.Context, name, version string, progress Progres
 		return "", err
 	}
 	for _, args := range [][]string{
-		{"python3", "-m", "venv", venv},
-		{python, "-m", "pip", "install", "-q", "--disable-pip-version-check", name + "==" + version},
+		{"python3", "-m", "venv", "--clear", venv},
+		// Without a wheel for this Python, pip would compile for an hour.
+		{python, "-m", "pip", "install", "-q", "--disable-pip-version-check", "--only-binary", name, name + "==" + version},
 	} {
 		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%s: %w %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
