@@ -32,6 +32,11 @@ func (d *Database) findColumnStarts(ctx context.Context, rel *catalog.Relation) 
 			if isDeclared := last == nil || r.ID != last.ID && r.Relation.Replaces == 0; isDeclared {
 				from = make([]log.Position, len(r.Relation.Columns))
 			}
+			for i := 0; last != nil && i < min(len(from), len(last.Relation.Columns), len(r.Relation.Columns)); i++ {
+				if last.Relation.Columns[i].Generated != "" && r.Relation.Columns[i].Generated == "" {
+					from[i] = at
+				}
+			}
 			for len(from) < len(r.Relation.Columns) {
 				from = append(from, at)
 			}

@@ -167,14 +167,15 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 	// A publication writes values as a table's own topic has them.
 	m.conventions = envelope.get(markSource).shape != nil || m.connector(envelope) != "miracledb"
 	before, after, s := envelope.get(markBefore), envelope.get(markAfter), &m.inner
-	if m.Strict && !before.isNull() && m.matchImage(before, s) == nil && s.hasUnknown {
+	isBeforeStored := op == "d" && stream && m.hasColumn("op")
+	if m.Strict && (!envelope.get(markUpdate).isNull() || !before.isNull() && !isBeforeStored && (m.matchImage(before, s) != nil || m.exceedsKey(s))) {
 		return Record{}, ErrUnknownField
 	}
 	if op == "d" {
 		if before.isNull() {
 			return m.deletion(nil)
 		}
-		if !stream || !m.hasColumn("op") {
+		if !isBeforeStored {
 			if err := m.matchImage(before, s); err != nil {
 				return Record{}, err
 			}
@@ -243,6 +244,16 @@ func (m *Mapper) sameKey(before *datum) error {
 	return nil
 }
 
+// exceedsKey reports whether an old row has a value beyond its primary key. The relation may never have had that row.
+func (m *Mapper) exceedsKey(old *matched) bool {
+	for i, r := range old.ranks {
+		if r != rankNone && !old.columns[i].isNull() && !slices.Contains(m.schema.Key, i) {
+			return true
+		}
+	}
+	return old.hasUnknown
+}
+
 // deletion is a delete of the row that s names; nil leaves that to the record's key. Debezium fills the other columns with placeholders.
 func (m *Mapper) deletion(s *matched) (Record, error) {
 	switch {
@@ -250,7 +261,7 @@ func (m *Mapper) deletion(s *matched) (Record, error) {
 		return Record{}, invalid("a delete in an append-only relation")
 	case m.rowID:
 		return Record{}, errNoKey
-	case m.Strict && s != nil && s.hasUnknown:
+	case m.Strict && s != nil && m.exceedsKey(s):
 		return Record{}, ErrUnknownField
 	}
 	clear(m.values)

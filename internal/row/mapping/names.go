@@ -32,6 +32,7 @@ const (
 	markOp
 	markSource
 	markDeleted
+	markUpdate   // MongoDB's description of an update
 	markMetadata // any other field of Debezium's envelope
 	marks
 )
@@ -41,7 +42,7 @@ func (k mark) isOfChangeEvent() bool { return k >= markBefore && k != markDelete
 
 var markNames = map[string]mark{"schema": markSchema, "payload": markPayload, "data": markData, "before": markBefore, "after": markAfter,
 	"op": markOp, "source": markSource, "__deleted": markDeleted, "ts_ms": markMetadata, "ts_us": markMetadata, "ts_ns": markMetadata,
-	"transaction": markMetadata, "updateDescription": markMetadata, "patch": markMetadata, "filter": markMetadata}
+	"transaction": markMetadata, "updateDescription": markUpdate, "patch": markMetadata, "filter": markMetadata}
 
 // binding is what a field's name means to a relation.
 type binding struct {
