@@ -33,7 +33,8 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 		return wrap("read undo", err)
 	}
 	next := &successors{spillingMap: spillingMap{store: s, memory: map[string][]byte{}}}
-	defer func() { err = errors.Join(err, wrap("read undo", it.Close()), next.close()) }()
+	current := currentRows{snap: snap, rel: rel}
+	defer func() { err = errors.Join(err, wrap("read undo", it.Close()), next.close(), current.close()) }()
 	if err = next.link(it); errors.Is(err, errManyRows) { // Most rows of a long history change once, and need no entry.
 		if err := next.close(); err != nil {
 			return err
@@ -55,13 +56,61 @@ func (s *Store) History(snap *Snapshot, rel delta.RelationID, from delta.Positio
 			// The next undo record of the key has the row that this change left.
 			_, _, d.New, err = splitUndo(undoKey, record)
 		} else if err == nil {
-			d.New, _, err = snap.Get(rel, key)
+			d.New, err = current.read(pos, key)
 		}
 		if err != nil || d.isEmpty() {
 			return err
 		}
 		return fn(pos, d)
 	})
+}
+
+// currentRows reads the rows of a snapshot for the undo records of one append after the other. The keys of an append ascend, so many of them
+// share a probe.
+type currentRows struct {
+	snap  *Snapshot
+	rel   delta.RelationID
+	at    delta.Position
+	reads int
+	probe *probe
+}
+
+// historyReadsBeforeProbe is higher than readsBeforeProbe, because the row cache has the rows of most small commits.
+const historyReadsBeforeProbe = 64
+
+// read returns the row with a key, or nil. The caller may keep it.
+func (c *currentRows) read(at delta.Position, key []byte) (row []byte, err error) {
+	if at != c.at {
+		if err := c.close(); err != nil {
+			return nil, err
+		}
+		c.at, c.reads = at, 0
+	}
+	if c.reads++; c.reads <= historyReadsBeforeProbe || c.snap.past != nil {
+		row, _, err = c.snap.Get(c.rel, key)
+		return row, err
+	}
+	if c.probe == nil {
+		p, err := newProbe(c.snap.s, spaceRow, c.rel)
+		if err != nil {
+			return nil, err
+		}
+		c.probe = p
+	}
+	if !c.probe.find(key) {
+		return nil, wrap("read", c.probe.it.Error())
+	}
+	row, err = c.probe.it.ValueAndErr()
+	return append([]byte{}, row...), wrap("read", err)
+}
+
+func (c *currentRows) close() error {
+	if c.probe == nil {
+		return nil
+	}
+	err := c.probe.close()
+	c.probe = nil
+	return err
 }
 
 // successors maps the key of an undo record to the value of the next undo record of the same row. An undo record holds only the row before a

@@ -28,7 +28,11 @@ func TestHistory(t *testing.T) {
 		b, err := s.Begin(at)
 		check(err)
 		want = append(want, nil)
-		for key := range byte(10) {
+		keys := byte(10)
+		if n%16 == 1 { // The rows of a large append are read through a probe.
+			keys = 250
+		}
+		for key := range keys {
 			old := rows[key]
 			switch random.IntN(4) {
 			case 0:

@@ -26,7 +26,7 @@ func (s *Store) anyStored(space byte, id delta.RelationID, keys [][]byte) (found
 	if err := s.Await(context.Background(), id); err != nil {
 		return false, err
 	}
-	p, err := s.newProbe(space, id)
+	p, err := newProbe(s.db, space, id)
 	if err != nil {
 		return false, err
 	}
@@ -46,9 +46,9 @@ type probe struct {
 	exhausted bool // no stored key follows the last key that was looked up
 }
 
-func (s *Store) newProbe(space byte, id delta.RelationID) (*probe, error) {
+func newProbe(from pebble.Reader, space byte, id delta.RelationID) (*probe, error) {
 	lo, hi := bounds(space, id, nil, nil)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, UseL6Filters: true})
+	it, err := from.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi, UseL6Filters: true})
 	return &probe{it: it, limit: appendPrefix(nil, space, id)}, wrap("read", err)
 }
 

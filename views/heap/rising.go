@@ -50,7 +50,7 @@ func (r *ascendingReader) read(key []byte) (value []byte, err error) {
 		return value, nil
 	}
 	if r.probe == nil {
-		p, err := b.store.newProbe(r.space, r.id)
+		p, err := newProbe(b.store.db, r.space, r.id)
 		if err != nil {
 			return nil, err
 		}

@@ -49,7 +49,7 @@ func (b *Batch) addRunToOverlay(run rowRun) {
 // readWeightedRows sets the Old field of each edit that has a Weight to the value that the store has for the edit's key. The keys must
 // ascend, so that one iterator finds them with few seeks.
 func (s *Store) readWeightedRows(rel delta.RelationID, edits []Edit) error {
-	p, err := s.newProbe(spaceRow, rel)
+	p, err := newProbe(s.db, spaceRow, rel)
 	if err != nil {
 		return err
 	}
