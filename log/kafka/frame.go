@@ -59,6 +59,20 @@ func (b *budget) acquire(ctx context.Context, n int64) (int64, error) {
 	return n, b.free.Acquire(ctx, n)
 }
 
+// raise turns a reservation of held bytes into one of n bytes, and returns how many the caller then has, also after an error. It waits
+// without the old reservation, because frames that each kept a part of the budget would wait for each other, or one for itself.
+func (b *budget) raise(ctx context.Context, held, n int64) (int64, error) {
+	n = min(n, b.size)
+	if n <= held || b.free.TryAcquire(n-held) {
+		return max(n, held), nil
+	}
+	b.release(held)
+	if _, err := b.acquire(ctx, n); err != nil {
+		return 0, err
+	}
+	return n, nil
+}
+
 func (b *budget) release(n int64) { b.free.Release(n) }
 
 // request is one frame with its header decoded.
@@ -185,11 +199,9 @@ func (f *frameReader) token(ctx context.Context) (*request, error) {
 // body reads size bytes into a buffer that grows as they arrive. held is how much of the budget it has reserved, also after an error.
 func (f *frameReader) body(ctx context.Context, size int) (body []byte, held int64, err error) {
 	grow := func(n int) error {
-		got, err := f.budget.acquire(ctx, int64(n-cap(body)))
-		if err != nil {
+		if held, err = f.budget.raise(ctx, held, int64(n)); err != nil {
 			return err
 		}
-		held += got
 		grown := make([]byte, len(body), n)
 		copy(grown, body)
 		body = grown

@@ -221,6 +221,24 @@ func TestBudget(t *testing.T) {
 	all.Wait()
 }
 
+// Each of these requests outgrows its first reservation, and then needs more than the whole budget.
+func TestRequestsLargerThanTheBudgetTakeTurns(t *testing.T) {
+	l, catalog := newLog(t)
+	address := serve(t, l, catalog, func(o *Options) { o.InflightBytes = 3 << 20 })
+	catalog.CreateTopic(context.Background(), "t", 1, map[string]string{"max.message.bytes": "20000000"})
+	large := batch(t, record.None, string(make([]byte, 10<<20)))
+	var all sync.WaitGroup
+	for range 3 {
+		p := dial(t, address)
+		all.Go(func() {
+			if a := p.ask(produce(9, "t", 0, bytes.Clone(large))).(*kmsg.ProduceResponse); a.Topics[0].Partitions[0].ErrorCode != 0 {
+				t.Errorf("%+v", a)
+			}
+		})
+	}
+	all.Wait()
+}
+
 // script is a connection whose client says what the test wants and looks at nothing that it is told.
 type script struct {
 	in      io.Reader
