@@ -91,7 +91,8 @@ func (p *pipelineInspection) checkFeed(name string, o *object) error {
 	}
 	format := name[strings.LastIndex(name, "_")+1:]
 	c := feedConsumer{isOfEvents: o == p.objects["keyed"], columns: comparedColumns(o)}
-	if format == "avro" || format == "protobuf" { // They have a composite in other forms than JSON.
+	hasSchema := format == "avro" || format == "protobuf"
+	if hasSchema { // They have a composite in other forms than JSON.
 		c.columns = slices.DeleteFunc(c.columns, func(role string) bool { return role == "spot" })
 	}
 	decoder := newFeedDecoder(p, format)
@@ -100,7 +101,7 @@ func (p *pipelineInspection) checkFeed(name string, o *object) error {
 		if err != nil || strings.Contains(status[0]["options"], "enabled=false") { // On a follower the state does not say so.
 			return p.judge("the state of a publication", err)
 		}
-		if strings.Contains(status[0]["error"], "which is incompatible with the type") { // A schema's field cannot follow every change of type.
+		if hasSchema && strings.Contains(status[0]["error"], "which is incompatible with the type") { // Its field cannot follow every change of type.
 			return nil
 		}
 		records, err := p.read("SELECT _key::text AS key, _value::text AS value FROM " + name + " ORDER BY _offset")
