@@ -110,7 +110,7 @@ func (d *definer) dropWithTopic(ctx context.Context, rel *catalog.Relation) erro
 	if err := d.reportCascades(rel); err != nil {
 		return err
 	}
-	if err := d.reportDefaults(rel); err != nil {
+	if err := d.repeatOutdatedRows(rel); err != nil {
 		return err
 	}
 	if err := d.add(r); err != nil {

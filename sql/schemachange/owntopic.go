@@ -77,12 +77,13 @@ func (d *definer) reportCascades(rel *catalog.Relation) error {
 	return d.s.session.Tx().ReportCascades(d.ctx, committed, d.s.db.o.Clock.Now(), d.s.session.LockTimeout())
 }
 
-// reportDefaults comes before a table is dropped and its topic is kept. If a record may lack a field whose column has had another default,
-// it writes all rows again, so that the same declaration reads the same rows.
-func (d *definer) reportDefaults(rel *catalog.Relation) error {
+// repeatOutdatedRows comes before a table is dropped and its topic is kept. It writes all rows again if a later declaration would
+// otherwise read values that they do not have.
+func (d *definer) repeatOutdatedRows(rel *catalog.Relation) error {
 	s := d.s
 	table, exists := s.db.o.Catalog.Current().ByID(rel.ID)
-	if !exists || table.Kind != catalog.Table || !slices.ContainsFunc(s.db.o.Catalog.Layouts(table), func(l catalog.Layout) bool { return hasOtherDefaults(l.Relation, table) }) {
+	isOutdated := func(l catalog.Layout) bool { return outdatesRecords(l.Relation, table) }
+	if !exists || table.Kind != catalog.Table || !slices.ContainsFunc(s.db.o.Catalog.Layouts(table), isOutdated) {
 		return nil
 	}
 	if may, err := s.mayRepeatRows(d.ctx, table); !may || err != nil {
@@ -105,10 +106,12 @@ func (d *definer) reportDefaults(rel *catalog.Relation) error {
 	})
 }
 
-// hasOtherDefaults reports whether a record without a field has given its row another value under an earlier definition of a table.
-func hasOtherDefaults(was, is *catalog.Relation) bool {
+// outdatesRecords reports whether the records of an earlier definition may have a dropped column, or lack a field that had another default.
+func outdatesRecords(was, is *catalog.Relation) bool {
 	for i, c := range is.Columns {
 		switch {
+		case c.Dropped:
+			return true
 		case c.Hidden || c.Generated != "":
 		case i < len(was.Columns):
 			if was.Columns[i].Default != c.Default || was.Columns[i].Generated != "" {
