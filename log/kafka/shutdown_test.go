@@ -222,6 +222,7 @@ func TestGroupsComeBack(t *testing.T) {
 	}
 	address := listener.Addr().String()
 	stop := startNode(t, disk, listener)
+	t.Cleanup(func() { stop() }) // The members leave their groups first, or each would wait for its session to end.
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	producer := franz(t, address, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AllowAutoTopicCreation())
@@ -294,5 +295,4 @@ func TestGroupsComeBack(t *testing.T) {
 			t.Logf("the groups were back after %v", took)
 		}
 	}
-	stop()
 }

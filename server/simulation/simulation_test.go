@@ -147,6 +147,9 @@ func TestNothingGrowsInAYear(t *testing.T) {
 	w := &worker{}
 	defer w.stop()
 	for options, parts := range map[string]int{"": 52, "cluster": 12} {
+		if options != "" && !testenv.Conformance() {
+			continue
+		}
 		h := GenerateYear(options, parts)
 		if v := w.run(t, h); v.Guarantee != "" {
 			report(t, "year"+options, h, v)

@@ -4,12 +4,14 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 // A state machine behind the watermark does not hold the whole history while its view is created.
 func TestHistoryLargerThanMemory(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	t.Parallel()
 	c := nodetest.StartWith(t, node.Config{Memory: 256 * limit.MiB}).Connect(t)
 	nodetest.Exec(t, c, "CREATE TABLE s (k int, note text, ts timestamptz)"+timed,
