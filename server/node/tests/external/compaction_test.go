@@ -256,6 +256,7 @@ func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 		c.write(topicWriter{s, c.table})
 	}
 	s.CatchUp(t)
+	nodetest.Until(t, "the overtaken delete is written again", func() bool { return len(s.kafka.Read("late_delete")) == 3 })
 	want := s.digestsByName(s.Log.End())
 	s.checkBackup()
 	s.Stop(t)
@@ -268,7 +269,7 @@ func TestCompactionKeepsRowsOrIsNoticed(t *testing.T) {
 	got := s.digestsByName(s.Log.End())
 	for _, c := range compactionCases {
 		// A rename retires the old keys, but the refusal cannot tell it from one by a release that did not.
-		keepsRows := c.safe || c.table == "relabeled"
+		keepsRows := c.safe || c.table == "relabeled" || c.table == "late_delete"
 		if named, same := strings.Contains(why, `"`+c.table+`"`), got[c.table] == want[c.table]; named == c.safe || same != keepsRows {
 			t.Errorf("%s: the refusal names it: %v, the rows are the same: %v", c.table, named, same)
 		}
