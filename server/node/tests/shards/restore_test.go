@@ -101,7 +101,13 @@ func TestWritesAfterRestore(t *testing.T) {
 	expectEnd(t, w.Add(t, "1/2"), "needs a restored snapshot")
 
 	readers, dumped := nodetest.StartRestored(t, dirs...), nodetest.Start(t)
-	loadDump(t, readers[0].DSN(), dumped.DSN())
+	// A reload would not give the view countries its rows, so pg_dump gets none of clicks.
+	loadDump(t, readers[0].DSN(), dumped.DSN(), "--exclude-table-data=clicks")
+	var clicks bytes.Buffer
+	_, err := readers[0].Connect(t).PgConn().CopyTo(t.Context(), &clicks, "COPY clicks TO STDOUT")
+	fixture.MustSucceed(t, err)
+	_, err = dumped.Connect(t).PgConn().CopyFrom(t.Context(), &clicks, "COPY clicks FROM STDIN")
+	fixture.MustSucceed(t, err)
 	nodetest.Expect(t, dumped.Connect(t), "SELECT sum(id) FROM clicks", nodetest.Text(t, w.single, "SELECT sum(id) FROM clicks"))
 	for _, m := range readers {
 		m.Stop(t)
@@ -151,12 +157,12 @@ func TestAViewOfRestoredShardsIsWholeOrRefused(t *testing.T) {
 }
 
 // loadDump copies a database into another with pg_dump and psql.
-func loadDump(t *testing.T, from, to string) {
+func loadDump(t *testing.T, from, to string, options ...string) {
 	t.Helper()
 	bin, err := testenv.PostgresBin()
 	fixture.MustSucceed(t, err)
 	dump := filepath.Join(t.TempDir(), "dump.sql")
-	for _, args := range [][]string{{"pg_dump", "-f", dump, from}, {"psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", dump, to}} {
+	for _, args := range [][]string{append([]string{"pg_dump", "-f", dump, from}, options...), {"psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", dump, to}} {
 		if out, err := exec.CommandContext(t.Context(), filepath.Join(bin, args[0]), args[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", args[0], err, out)
 		}
