@@ -34,7 +34,9 @@ func TestATablesOwnTopicAddsUp(t *testing.T) {
 			named(test.migration), named("CREATE TABLE @_was (LIKE @ INCLUDING ALL); INSERT INTO @_was TABLE @"))
 		nodetest.Expect(t, c, named("SELECT count(*) FROM @__rejected"), "0")
 		nodetest.Exec(t, c, named("DROP TABLE @"))
-		if test.key != "" && !strings.HasSuffix(test.migration, "TO w") || strings.Contains(test.migration, "ADD PRIMARY") {
+		// A consumer is compared unless the last records have a former name, lack a new column, or have a row id.
+		hasOtherFields := strings.HasSuffix(test.migration, "TO w") || strings.Contains(test.migration, "(id int PRIMARY KEY);")
+		if !hasOtherFields && (test.key != "" || strings.Contains(test.migration, "ADD PRIMARY")) {
 			nodetest.Expect(t, c, differs(lastOfKeys(name, ""), name+"_was"), "")
 		}
 		nodetest.Exec(t, c, named("CREATE TABLE @ (LIKE @_was INCLUDING ALL)"))
@@ -93,4 +95,13 @@ func TestAPublicationForgetsAColumnWhoseNameIsReused(t *testing.T) {
 		nodetest.Exec(t, c, named("ALTER TABLE @ DROP b"), named("ALTER TABLE @ ADD b text"))
 		nodetest.Eventually(t, c, differs(lastOfKeys(table+"_out", ""), table), "")
 	}
+}
+
+func TestAnErasureRemovesTheRecordsThatRepeatARow(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY, name text, v int) WITH (keep_topic); INSERT INTO t VALUES (1, 'ann'), (2, 'bob')",
+		"ALTER TABLE t DROP v", "ALTER TABLE t ADD v int", "SELECT erase_key('t', 1)")
+	nodetest.Eventually(t, c, "SELECT erasures('t') -> 0 ->> 'complete'", "true")
+	nodetest.Exec(t, c, "DROP TABLE t")
+	nodetest.Expect(t, c, "SELECT _value::jsonb ->> 'name', count(*) FROM t WHERE _value IS NOT NULL GROUP BY 1", "bob|3")
 }

@@ -92,9 +92,18 @@ func (d *definer) repeatOutdatedRows(rel *catalog.Relation) error {
 	if err := d.freeze(table.ID); err != nil {
 		return err
 	}
+	return d.repeatRows(table)
+}
+
+// repeatRows writes a record that changes no row for each row of a table that the transaction has not written.
+func (d *definer) repeatRows(table *catalog.Relation) error {
+	s := d.s
 	topic, _ := s.db.o.Log.TopicByID(table.Topic)
 	produced, now := s.db.o.Sequencer.Followed(table), s.db.o.Clock.Now()
 	return s.session.Writes().EachCommitted(d.ctx, table, func(key []byte, r row.Row) error {
+		if _, isWritten := s.session.Tx().Own(table.ID, key); isWritten {
+			return nil
+		}
 		record, err := ingest.CascadeRecord(produced, key, rows.Encode(r), r, topic.Partitions, now)
 		if err != nil {
 			return err

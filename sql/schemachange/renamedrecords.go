@@ -143,7 +143,13 @@ func (s *Changer) WriteRenamed(ctx context.Context) error {
 		if err := d.freeze(is.ID); err != nil {
 			return err
 		}
-		if err := tx.Rewrite(is.ID, is.ID, func() error { return s.writeRenamedRows(ctx, was, is, all) }); err != nil {
+		// A written row is an update for subscribers and webhooks. But a Kafka cluster's compaction would keep a mere report instead of the row.
+		reports := all && !s.db.shared() && log.LevelOf(s.db.o.Log) >= log.LevelExact
+		err = tx.Rewrite(is.ID, is.ID, func() error { return s.writeRenamedRows(ctx, was, is, all && !reports) })
+		if err == nil && reports {
+			err = d.repeatRows(is)
+		}
+		if err != nil {
 			return err
 		}
 	}
