@@ -86,7 +86,8 @@ func (c *currentRows) read(at delta.Position, key []byte) (row []byte, err error
 		}
 		c.at, c.reads = at, 0
 	}
-	if c.reads++; c.reads <= historyReadsBeforeProbe || c.snap.past != nil {
+	c.reads++
+	if c.reads <= historyReadsBeforeProbe || c.snap.past != nil {
 		row, _, err = c.snap.Get(c.rel, key)
 		return row, err
 	}
