@@ -92,6 +92,7 @@ func TestNeighbours(t *testing.T) {
 }
 
 func TestOutgrow(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	r, err := bench.Outgrow(t.Context(), bench.OutgrowOptions{Keys: 3000, Width: 32, Memory: "128MiB"})
 	if err != nil || r.Err() != nil || len(r.Cases) != 14 {
 		t.Fatal(r, err)

@@ -23,6 +23,7 @@ func must(t *testing.T, err error) {
 // All 22 queries give one node's answers when orders, lineitem and partsupp are sharded streams. The last has another key, so its
 // joins with lineitem run at the coordinator. In the long form a worker is killed beside every third query.
 func TestTPCHOverShards(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	if testing.Short() {
 		t.Skip("it installs the generator, and starts Apache Kafka")
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/processors/circuit"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
@@ -82,6 +83,7 @@ func TestErasureReadsNoEventsOfOtherKeys(t *testing.T) {
 }
 
 func TestFoldByRevisionIsFilledWithoutHoldingItsEvents(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	t.Parallel()
 	_, c := start(t)
 	const query = "SELECT k, mix(n ORDER BY _revision) FROM ledger GROUP BY k"

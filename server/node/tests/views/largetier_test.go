@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"github.com/miracledb/miracledb/internal/limit"
+	"github.com/miracledb/miracledb/internal/testenv"
 	"github.com/miracledb/miracledb/server/node"
 	"github.com/miracledb/miracledb/server/node/nodetest"
 )
 
 func TestBucketLargerThanMemoryExpires(t *testing.T) {
+	testenv.OnlyInConformance(t)
 	t.Parallel()
 	for name, size := range map[string]struct {
 		keys   int
