@@ -204,11 +204,19 @@ func TestWebhookOfTheManual(t *testing.T) {
 	nodetest.Eventually(t, c, "SELECT delivered FROM miracledb_publications", "1")
 }
 
-func TestDeleteRecordsLeavesWhatIsNotDelivered(t *testing.T) {
+// startWebhook starts a server whose publication p sends the table t to a new endpoint.
+func startWebhook(t *testing.T, options string) (*endpoint, *nodetest.Server, *pgx.Conn) {
+	t.Helper()
 	e := newEndpoint(t)
 	s := nodetest.StartWith(t, node.Config{WebhookHosts: []string{e.Listener.Addr().String()}})
 	c := s.Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", e.publication("enabled"), "INSERT INTO t VALUES (1), (2)")
+	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", e.publication(options))
+	return e, s, c
+}
+
+func TestDeleteRecordsLeavesWhatIsNotDelivered(t *testing.T) {
+	e, s, c := startWebhook(t, "enabled")
+	nodetest.Exec(t, c, "INSERT INTO t VALUES (1), (2)")
 	e.answer(t, "1", 200)
 	waiting := e.answer(t, "2", 0)
 	deleteBefore := func(offset int64) error { return deleteRecords(t, s, "p.changes", offset) }
@@ -222,10 +230,8 @@ func TestDeleteRecordsLeavesWhatIsNotDelivered(t *testing.T) {
 }
 
 func TestAWebhookKeepsItsTopicsWhileChangesWait(t *testing.T) {
-	e := newEndpoint(t)
-	s := nodetest.StartWith(t, node.Config{WebhookHosts: []string{e.Listener.Addr().String()}})
-	c := s.Connect(t)
-	nodetest.Exec(t, c, "CREATE TABLE t (id int PRIMARY KEY)", e.publication("max_attempts = 1"), "INSERT INTO t VALUES (1)")
+	e, s, c := startWebhook(t, "max_attempts = 1")
+	nodetest.Exec(t, c, "INSERT INTO t VALUES (1)")
 	e.answer(t, "1", 410)
 	nodetest.Exec(t, c, "ALTER PUBLICATION p SET (enabled = false)")
 	nodetest.Refused(t, c, "ALTER PUBLICATION p SET (topic = 'other')", "55006")
