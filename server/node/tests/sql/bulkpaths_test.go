@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -32,6 +33,7 @@ func TestScreenedBatchesEqualJudgedRecords(t *testing.T) {
 	constraints := []string{"CREATE UNIQUE INDEX ON @ (u)", "ALTER TABLE @ ADD UNIQUE (u, n) DEFERRABLE", "CREATE UNIQUE INDEX ON @ ((u + n)) WHERE n > 20",
 		"ALTER TABLE @ ADD FOREIGN KEY (n) REFERENCES parent", "ALTER TABLE @ ADD FOREIGN KEY (u) REFERENCES parent (u)",
 		"ALTER TABLE @ ADD FOREIGN KEY (n) REFERENCES @ ON DELETE CASCADE", "ALTER TABLE @ ADD FOREIGN KEY (u) REFERENCES @", "CREATE INDEX ON @ (n)"}
+	began := time.Now()
 	for seed := range len(constraints) {
 		var got [2]string
 		for side := range got {
@@ -42,9 +44,12 @@ func TestScreenedBatchesEqualJudgedRecords(t *testing.T) {
 			if run("CREATE MATERIALIZED VIEW @_sum AS SELECT sum(u + n) FROM @"); side == 1 {
 				run("CREATE TABLE @_child (n int REFERENCES @ (unused))")
 			}
+			sent := 0
 			for batch := range 12 {
 				for range 10 + r.IntN(40) {
-					record := &kgo.Record{Topic: name, Key: fmt.Append(nil, r.IntN(50))}
+					// The offsets differ between the sides, because the records of a cascade arrive at any moment. The timestamp numbers the records.
+					sent++
+					record := &kgo.Record{Topic: name, Key: fmt.Append(nil, r.IntN(50)), Timestamp: began.Add(time.Duration(sent) * time.Millisecond)}
 					if batch%3 > 0 || r.IntN(4) > 0 {
 						record.Value = fmt.Appendf(nil, `{"u":%s,"n":%s}`, value(), value())
 					}
@@ -54,7 +59,7 @@ func TestScreenedBatchesEqualJudgedRecords(t *testing.T) {
 					t.Fatal(err)
 				}
 				if batch%4 == 3 {
-					got[side] += run(`TABLE @ ORDER BY id; TABLE @_sum; SELECT _offset, replace(reason, '@', '') FROM @__rejected ORDER BY 1`)
+					got[side] += run(`TABLE @ ORDER BY id; TABLE @_sum; SELECT _timestamp, replace(reason, '@', '') FROM @__rejected ORDER BY 1`)
 				}
 			}
 			if checked := run("SELECT check_relation('@'), count(*) > 5 FROM @"); checked != "[]|t" {
