@@ -174,7 +174,7 @@ func (w *writer) orderEnd(ctx context.Context, c *scan, a arrival) error {
 	w.flush(ctx)
 	r := ref{kind: refAbort, partition: c.partition, base: a.base, count: 1, producer: a.ProducerID, first: t.first, epoch: a.storedEpoch()}
 	e := &log.Entry{}
-	if commits(a.Batch) {
+	if record.Commits(a.Batch) {
 		if err := w.markIfOvertaken(ctx, c, t, a); err != nil {
 			return err
 		}

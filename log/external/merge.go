@@ -143,7 +143,7 @@ func (w *writer) needs(ctx context.Context, c *scan, a arrival) bool {
 	}
 	batches := []log.PartitionBatch{{Partition: c.partition, Batch: a.Bytes, BaseOffset: a.BaseOffset, Records: a.Offsets()}}
 	if a.Control() {
-		if c.open[a.ProducerID] == nil || !commits(a.Batch) || w.log.hooks.Get(c.partition.Topic) == nil {
+		if c.open[a.ProducerID] == nil || !record.Commits(a.Batch) || w.log.hooks.Get(c.partition.Topic) == nil {
 			return false
 		}
 		batches, _ = w.records(ctx, c, a.ProducerID, a.base) // take meets the fault again
@@ -286,10 +286,4 @@ func (w *writer) meet(ctx context.Context, c *scan, a arrival) error {
 	}
 	c.hold, c.met = nil, a.end
 	return nil
-}
-
-// commits reports whether a control batch commits its transaction. Its key is a version and a type, two bytes each, and type 1 is commit.
-func commits(b record.Batch) bool {
-	var it record.Iterator
-	return it.Reset(b) == nil && it.Next() && len(it.Record().Key) >= 4 && it.Record().Key[3] == 1
 }

@@ -2,16 +2,13 @@ package external
 
 import (
 	"context"
-	"hash/maphash"
 	"slices"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/log/record"
 )
 
-// A producer's transaction takes effect in a table at its commit, but compaction keeps the record with the highest offset of each key. If
-// another write of the same key lies between the transaction's record and its commit, the transaction is "overtaken": the table has its
-// value, while compaction keeps the other. This file detects that, and stores a lasting flag (a mark) with the topic.
+// This file finds the transactions that other records have overtaken (record.Overtaking), and stores a lasting flag (a mark) with their topic.
 
 // Marks that the log sets on the topics of tables. Their names are stored.
 const (
@@ -65,73 +62,41 @@ func (w *writer) markIfOvertaken(ctx context.Context, c *scan, t *openTxn, marke
 	if !w.wantsMark(c, OvertakenMark) {
 		return nil
 	}
-	k := overtaking{producer: marker.ProducerID, seed: maphash.MakeSeed(), last: map[uint64]int64{}, lost: map[uint64]bool{}, pending: map[int64][]keyAt{}}
+	var found *record.Overtaking
 	var failed error
+	from := t.first
 	ps, _, _ := w.log.state(c.partition)
 	visit := func(b record.Batch) {
-		if b.LastOffset() < t.first {
+		if b.LastOffset() < from {
 			return
 		}
 		if !w.log.isOwn(&ps, b) {
-			k.visit(b, b.Transactional())
+			_ = found.Visit(b, b.Transactional()) // An unreadable batch has a mark of its own.
 		} else if named, err := w.log.index.at(c.partition, classOwn, b.LastOffset()); err != nil {
 			failed = err
 		} else if named != nil && !b.Control() { // our marker may come after theirs, although our records were ordered first
-			k.visit(b, false)
+			_ = found.Visit(b, false)
 		}
 	}
 	kept := c.recent.batches
-	if n := len(kept); n == 0 || kept[0].BaseOffset > t.first || kept[n-1].LastOffset()+1 != marker.base {
-		if err := w.log.cluster.each(ctx, c.topic, c.partition.Index, t.first, marker.base, visit); err != nil {
+	n := len(kept)
+	isKept := n > 0 && kept[0].BaseOffset <= t.first && kept[n-1].LastOffset()+1 == marker.base
+	if isKept && !slices.ContainsFunc(kept, func(b record.Batch) bool { return b.BaseOffset > t.first && b.ProducerID != marker.ProducerID }) {
+		return nil
+	}
+	for ; from < marker.base && failed == nil; from = found.Rest {
+		found = record.NewOvertaking(marker.ProducerID)
+		if isKept {
+			for _, b := range kept {
+				visit(b)
+			}
+		} else if err := w.log.cluster.each(ctx, c.topic, c.partition.Index, from, marker.base, visit); err != nil {
 			return err
 		}
-	} else if slices.ContainsFunc(kept, func(b record.Batch) bool { return b.BaseOffset > t.first && b.ProducerID != marker.ProducerID }) {
-		for _, b := range kept {
-			visit(b)
+		if found.Keys() != nil {
+			w.mark(c, log.Marks{OvertakenMark: log.SetMark})
+			break
 		}
-	}
-	if len(k.lost) > 0 {
-		w.mark(c, log.Marks{OvertakenMark: log.SetMark})
 	}
 	return failed
-}
-
-// overtaking follows the keys of one transaction through the batches up to its marker. Keys are hashes: a collision can only set a needless mark.
-type overtaking struct {
-	producer int64
-	seed     maphash.Seed
-	last     map[uint64]int64  // the transaction's highest offset of each key
-	lost     map[uint64]bool   // the keys for which a higher offset has taken effect
-	pending  map[int64][]keyAt // records with such keys in other transactions that have not ended, by producer
-}
-
-type keyAt struct {
-	key    uint64
-	offset int64
-}
-
-// visit processes the next batch. deferred is set if its records take effect with a marker.
-func (k *overtaking) visit(b record.Batch, deferred bool) {
-	if b.Control() {
-		for _, r := range k.pending[b.ProducerID] {
-			if k.last[r.key] < r.offset && commits(b) {
-				k.lost[r.key] = true
-			}
-		}
-		delete(k.pending, b.ProducerID)
-		return
-	}
-	_ = eachRecord(b.Bytes, func(r record.Record) { // an unreadable batch has a mark of its own
-		key := maphash.Bytes(k.seed, r.Key)
-		switch _, written := k.last[key]; {
-		case r.Key == nil:
-		case deferred && b.ProducerID == k.producer:
-			k.last[key] = r.Offset
-			delete(k.lost, key)
-		case written && deferred:
-			k.pending[b.ProducerID] = append(k.pending[b.ProducerID], keyAt{key, r.Offset})
-		case written:
-			k.lost[key] = true
-		}
-	})
 }

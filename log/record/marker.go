@@ -47,6 +47,13 @@ func Marker(b Batch, partition log.Partition) (r log.TxnRange, commit, ok bool) 
 	return r, rec.Key[3] == 1, true
 }
 
+// Commits reports whether a control batch, of any Kafka broker, commits its transaction. Its key is a version and a type, two bytes
+// each, and type 1 is commit.
+func Commits(b Batch) bool {
+	var it Iterator
+	return it.Reset(b) == nil && it.Next() && len(it.Record().Key) >= 4 && it.Record().Key[3] == 1
+}
+
 // TxnReader reads the batches of a committed transaction in one partition, in order. It includes batches below the partition's start offset
 // as long as they are stored. The first batch lacks the records that were deleted before the transaction ended.
 type TxnReader struct {
