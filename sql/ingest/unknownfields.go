@@ -27,10 +27,10 @@ func NewFieldChecker(rel *catalog.Relation, compile func(*catalog.Relation) (*Co
 	return FieldChecker{codec}, nil
 }
 
-// HasUnknownField reports whether a record's value has a field for which the relation has no column.
+// HasUnknownField reports whether a record's value has a field for which the relation has no column, or only a less precise one.
 func (c FieldChecker) HasUnknownField(r record.Record) (bool, error) {
 	_, err := c.codec.decoder.mapValue(&r, true)
-	return errors.Is(err, mapping.ErrUnknownField), c.codec.takeRegistryErr()
+	return errors.Is(err, mapping.ErrUnknownField) || errors.Is(err, mapping.ErrRounded), c.codec.takeRegistryErr()
 }
 
 // SetAdded says for each column whether it was added after the next records, and so lacks the values of their fields.
@@ -61,6 +61,8 @@ func (c FieldChecker) FindExcess(r record.Record) (Excess, error) {
 		return Excess{}, registryErr
 	case errors.Is(err, mapping.ErrUnknownField):
 		return Excess{"a field without a column", isRow}, nil
+	case errors.Is(err, mapping.ErrRounded):
+		return Excess{"a value that its column rounds", isRow}, nil
 	}
 	return Excess{"a value that is not a row", isRow}, nil
 }

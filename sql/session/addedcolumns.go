@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"slices"
 
 	"github.com/miracledb/miracledb/log"
 	"github.com/miracledb/miracledb/views/catalog"
@@ -55,8 +56,11 @@ func (d *Database) findColumnStarts(ctx context.Context, rel *catalog.Relation) 
 	return from, nil
 }
 
-// listAddedColumns says for each of n columns whether it was added after a record.
+// listAddedColumns says for each of n columns whether it was added after a record. It returns nil if none was ever added.
 func (d *Database) listAddedColumns(starts []log.Position, n int, p log.Partition, offset int64) []bool {
+	if !slices.ContainsFunc(starts, func(from log.Position) bool { return !from.IsZero() }) {
+		return nil
+	}
 	at, _ := d.o.Log.PositionOf(p, offset) // as above
 	isAdded := make([]bool, n)
 	for i := range min(n, len(starts)) {

@@ -33,6 +33,7 @@ type Mapper struct {
 	// Lenient reads a field that does not fit its column as NULL.
 	Lenient bool
 	// Strict fails with ErrUnknownField for a field, of the row or of a composite value, that has a value and fills no wanted column.
+	// It fails with ErrRounded for a value that is more precise than its column is declared to be.
 	Strict bool
 	// Unwanted, unless it is nil, says for each column that its value does not matter, so that no field fails to fit it.
 	Unwanted []bool
@@ -72,8 +73,11 @@ type Mapper struct {
 	occurrences  []occurrence
 }
 
-// ErrUnknownField is the error of Mapper.Strict.
-var ErrUnknownField = errors.New("a field of the record has no column")
+// The errors of Mapper.Strict.
+var (
+	ErrUnknownField = errors.New("a field of the record has no column")
+	ErrRounded      = errors.New("a field of the record is more precise than its column")
+)
 
 // New returns a mapper for rows of s.
 func New(s *row.Schema, o Options) *Mapper {
