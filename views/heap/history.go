@@ -98,11 +98,7 @@ func (c *currentRows) read(at delta.Position, key []byte) (row []byte, err error
 		}
 		c.probe = p
 	}
-	if !c.probe.find(key) {
-		return nil, wrap("read", c.probe.it.Error())
-	}
-	row, err = c.probe.it.ValueAndErr()
-	return append([]byte{}, row...), wrap("read", err)
+	return c.probe.read(key)
 }
 
 func (c *currentRows) close() error {

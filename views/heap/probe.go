@@ -72,4 +72,13 @@ func (p *probe) find(key []byte) bool {
 	return state == pebble.IterValid && string(p.it.Key()) == string(pebbleKey)
 }
 
+// read returns a copy of a key's value, or nil.
+func (p *probe) read(key []byte) ([]byte, error) {
+	if !p.find(key) {
+		return nil, wrap("read", p.it.Error())
+	}
+	value, err := p.it.ValueAndErr()
+	return append([]byte{}, value...), wrap("read", err)
+}
+
 func (p *probe) close() error { return wrap("read", p.it.Close()) }

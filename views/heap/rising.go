@@ -56,11 +56,7 @@ func (r *ascendingReader) read(key []byte) (value []byte, err error) {
 		}
 		r.probe = p
 	}
-	if !r.probe.find(key) {
-		return nil, wrap("read", r.probe.it.Error())
-	}
-	value, err = r.probe.it.ValueAndErr()
-	return append([]byte{}, value...), wrap("read", err)
+	return r.probe.read(key)
 }
 
 func (r *ascendingReader) close() error {
