@@ -5,6 +5,7 @@ import (
 	"sync"
 	"unsafe"
 
+	"github.com/miracledb/miracledb/internal/poison"
 	"github.com/miracledb/miracledb/internal/vfs"
 )
 
@@ -81,6 +82,7 @@ func (w *Writer) Finish() error {
 	} else {
 		a.lastAt = -1
 	}
+	poison.Bytes(w.buffer[:w.to])
 	buffers.Put(w.buffer)
 	err := w.err
 	w.buffer, w.err = nil, fs.ErrClosed

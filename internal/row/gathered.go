@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"github.com/apache/arrow/go/v17/arrow/memory"
+
+	"github.com/miracledb/miracledb/internal/poison"
 )
 
 // Buffers of 1<<leastClass to 1<<mostClass bytes are used again.
@@ -92,6 +94,7 @@ func (g *gathered[T]) take(loan *Loan) *memory.Buffer {
 // release empties the list.
 func (g *gathered[T]) release() {
 	if size := cap(g.bytes()); size > 0 && size <= 1<<mostClass {
+		poison.Bytes(g.bytes())
 		spare[bits.Len(uint(size-1))].Put((*int64)(unsafe.Pointer(unsafe.SliceData(g.values))))
 	}
 	g.values = nil

@@ -14,7 +14,7 @@ const module = "github.com/miracledb/miracledb/"
 // rows lists the packages floor by floor, and on each floor from left to right: a package imports lower floors, its own
 // tree's root, and packages left of it. "tree/..." stands for a package and all below it.
 var rows = [][]string{
-	{"internal/errs", "internal/varint", "internal/unicode15", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/workers", "internal/iolock", "internal/ports", "internal/vfs", "internal/appender", "internal/lsm", "internal/spill", "internal/malloc", "internal/certs", "internal/peers", "internal/testenv/...", "internal/tidy"},
+	{"internal/errs", "internal/varint", "internal/unicode15", "internal/regex", "internal/limit", "internal/clock", "internal/ratelimit", "internal/workers", "internal/iolock", "internal/poison", "internal/ports", "internal/vfs", "internal/appender", "internal/lsm", "internal/spill", "internal/malloc", "internal/certs", "internal/peers", "internal/testenv/...", "internal/tidy"},
 	{"internal/arrays", "internal/schema", "internal/row", "internal/row/...", "internal/delta"},
 	{"log", "log/record", "log/topics", "log/admission", "log/aborted", "log/segment", "log/journal", "log/raft", "log/commits", "log/keys", "log/broker", "log/broker/brokertest", "log/external", "log/logtest", "log/anomaly", "log/group", "log/share", "log/access", "log/schemas", "log/kafka", "log/kafka/ecosystem"},
 	{"processors", "processors/state", "processors/op", "processors/circuit", "processors/schedule"},

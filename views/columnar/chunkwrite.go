@@ -15,6 +15,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/miracledb/miracledb/internal/errs"
+	"github.com/miracledb/miracledb/internal/poison"
 )
 
 // This file encodes one column of a Parquet row group, which Parquet calls a column chunk. The values are gathered into pages, each of
@@ -75,6 +76,8 @@ var packedPages, verbatimPages = objectPool[encodedPage]{create: newPage}, objec
 func newPage() *encodedPage { return new(encodedPage) }
 
 func (p *encodedPage) release() {
+	poison.Bytes(p.head)
+	poison.Bytes(p.body)
 	if p.body == nil {
 		packedPages.put(p)
 	} else {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/miracledb/miracledb/internal/poison"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/internal/row/jsonrow"
 )
@@ -94,6 +95,9 @@ func (b *Block) Reset() {
 		if values := b.Columns[i].Values; values != nil {
 			clear(values[:])
 		}
+	}
+	if b.text != nil {
+		poison.Bytes(b.text[:b.size])
 	}
 	b.size, b.records, b.offered, b.valueBytes = 0, 0, 0, 0
 }
