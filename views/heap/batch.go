@@ -44,11 +44,10 @@ type Batch struct {
 	scratch       []byte
 	err           error // the first failure, after which the batch can only be discarded
 
-	// pendingBlocks are the blocks of undo records that the commit will append to a file outside Pebble (undofile.go). frames has their
-	// compressed bytes, and pendingBlockBytes is their size before compression.
-	pendingBlocks     []framedBlock
-	frames            []byte
-	pendingBlockBytes int
+	// pendingUndo and pendingQueued are the values that the commit will append to files outside Pebble (undofile.go). pendingBytes is their
+	// size before compression.
+	pendingUndo, pendingQueued pendingFrames
+	pendingBytes               int
 
 	// These fields hold the part of the batch that has outgrown memory: see largebatch.go.
 	spilled       *spill.Map    // nil until the batch spills
@@ -86,8 +85,8 @@ func (s *Store) Begin(pos delta.Position) (*Batch, error) {
 	return s.newBatch(pos), nil
 }
 
-// undoBuffers has the buffers in which a batch builds and compresses blocks of undo records. Batches reuse them through a pool.
-type undoBuffers struct{ block, frames []byte }
+// undoBuffers has the buffers in which a batch builds blocks of undo records, and its frames. Batches reuse them through a pool.
+type undoBuffers struct{ block, undoFrames, queuedFrames []byte }
 
 func (s *Store) newBatch(pos delta.Position) *Batch {
 	buffers := s.buffers.Get().(*undoBuffers)
@@ -100,7 +99,8 @@ func (s *Store) newBatch(pos delta.Position) *Batch {
 		stats:         map[delta.RelationID]*batchStats{},
 		undoRelations: map[delta.RelationID][]byte{},
 		buffers:       buffers,
-		frames:        buffers.frames,
+		pendingUndo:   pendingFrames{frames: buffers.undoFrames},
+		pendingQueued: pendingFrames{frames: buffers.queuedFrames},
 	}
 }
 
@@ -308,6 +308,9 @@ func (b *Batch) applyInMemory(floor delta.Position) error {
 	if err := b.writeBlocksToUndoFile(floor); err != nil {
 		return err
 	}
+	if err := b.writeFrames(&b.pendingQueued, queueReferenceTag, &b.buffers.queuedFrames); err != nil {
+		return err
+	}
 	return b.store.apply(b.b)
 }
 
@@ -394,7 +397,7 @@ func (b *Batch) replace(rel delta.RelationID, key, old []byte, w *overlayEntry, 
 
 // afterWrite is called with the result of each write. It records a failure, and spills the batch to disk if it has outgrown Options.Batch.
 func (b *Batch) afterWrite(err error) error {
-	if err == nil && b.b.Len()+b.pendingBlockBytes >= int(b.store.opts.Batch) {
+	if err == nil && b.b.Len()+b.pendingBytes >= int(b.store.opts.Batch) {
 		return b.spill()
 	}
 	return b.fail(err)

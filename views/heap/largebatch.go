@@ -32,9 +32,9 @@ func (b *Batch) spill() error {
 			return b.fail(err)
 		}
 	}
-	// A batch that has spilled writes no file of undo records outside Pebble, so the blocks that were waiting for such a file become ordinary
-	// writes.
-	if err := b.writeBlocksToPebble(); err != nil {
+	// A batch that has spilled writes no file outside Pebble, so the values that were waiting for such a file become ordinary writes.
+	b.pendingBytes = 0
+	if err := errors.Join(b.writeFramesToPebble(&b.pendingUndo, undoReferenceTag), b.writeFramesToPebble(&b.pendingQueued, queueReferenceTag)); err != nil {
 		return b.fail(err)
 	}
 	var value []byte
@@ -178,5 +178,5 @@ func (b *Batch) Fullness() float64 {
 		return 1
 	}
 	o := &b.store.opts
-	return max(float64(b.b.Len()+b.pendingBlockBytes)/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
+	return max(float64(b.b.Len()+b.pendingBytes)/float64(o.Batch), float64(b.b.Len()+entryBytes*int(b.b.Count()))/float64(o.MemTable/2))
 }

@@ -6,6 +6,9 @@ import (
 
 // TrimIndex removes the entries of an index that are below upper, outside of any batch. A crash may bring them back.
 func (s *Store) TrimIndex(index delta.RelationID, upper []byte) error {
+	// A purge could otherwise write back an entry of a queue.
+	s.undoFiles.committing.Lock()
+	defer s.undoFiles.committing.Unlock()
 	out := s.db.NewBatch()
 	defer func() { _ = out.Close() }()
 	lo, hi := bounds(spaceIndex, index, nil, upper)

@@ -31,8 +31,8 @@ func (s *Store) listUndoFiles() (map[undoFileID]undoExtent, error) {
 	defer it.Close()
 	extents := map[undoFileID]undoExtent{}
 	for it.First(); it.Valid(); it.Next() {
-		var extent undoExtent
-		if _, err := binary.Decode(it.Value(), binary.BigEndian, &extent); err != nil || len(it.Key()) != len(metaUndoFile)+8 {
+		extent, ok := decodeExtent(it.Value())
+		if !ok || len(it.Key()) != len(metaUndoFile)+8 {
 			return nil, errs.New(errs.Corrupt, "heap: record %x of an undo file is damaged", it.Key())
 		}
 		id := undoFileID(binary.BigEndian.Uint64(it.Key()[len(metaUndoFile):]))
@@ -139,19 +139,25 @@ func (s *Store) findExpiredUndo() (map[undoFileID]undoExtent, error) {
 	files := s.sealUndo()
 	expired := maps.Clone(files)
 	maps.DeleteFunc(expired, func(_ undoFileID, e undoExtent) bool { return floor.all.Less(e.Last) })
-	if len(expired) == 0 {
-		return nil, nil
+	if len(expired) > 0 {
+		if err := s.inlineKept(floor, files); err != nil {
+			return nil, err
+		}
 	}
-	return expired, s.inlineKept(floor, files)
+	dequeued, err := s.findDequeued(files)
+	maps.Copy(expired, dequeued)
+	return expired, err
 }
 
 // drainUndoFiles copies the blocks that are still in use from all files of undo records into Pebble. It returns those files, to which no
 // Pebble entry refers afterwards.
 func (s *Store) drainUndoFiles(ctx context.Context) (files map[undoFileID]undoExtent, err error) {
 	files = s.sealUndo()
-	for from := []byte{spaceUndo}; len(files) > 0 && from != nil && err == nil; {
-		from, err = s.inlineUndo(files, from, []byte{spaceUndo + 1})
-		err = cmp.Or(err, ctx.Err())
+	for _, keys := range append(listQueued(files), span{[]byte{spaceUndo}, []byte{spaceUndo + 1}}) {
+		for from := keys.lo; len(files) > 0 && from != nil && err == nil; {
+			from, err = s.inlineUndo(files, from, keys.hi)
+			err = cmp.Or(err, ctx.Err())
+		}
 	}
 	return files, err
 }

@@ -1,6 +1,7 @@
 package heap
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -9,27 +10,33 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/klauspost/compress/s2"
 
+	"github.com/miracledb/miracledb/internal/appender"
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/iolock"
+	"github.com/miracledb/miracledb/internal/poison"
 	"github.com/miracledb/miracledb/internal/vfs"
 	"github.com/miracledb/miracledb/views"
 )
 
 // Large blocks of undo records (previous values of rows) are appended to undo files, and Pebble stores only a reference to each, so that no
-// memtable, flush or compaction handles their bytes. Every flush first seals the open undo file, which means that it syncs and closes it. A
-// durable reference therefore leads to a durable, immutable file. undoexpiry.go removes the files.
+// memtable, flush or compaction handles their bytes. So are the large entries of queues (queue.go), to files of their own. Every flush first
+// seals the open files, which means that it syncs and closes them. A durable reference therefore leads to a durable, immutable file.
+// undoexpiry.go removes the files.
 const (
-	undoReferenceTag = 3
-	undoSuffix       = ".undo"
+	// A reference has one of these tags. The frame of an undo block is compressed, and that of a queue's entry is not.
+	undoReferenceTag  = 3
+	queueReferenceTag = 4
+	undoSuffix        = ".undo"
 	// minUndoFileBlockBytes is the size from which a block goes to an undo file.
 	minUndoFileBlockBytes = 4 << 10
-	// frameHeader is the size of the checksum and the length that precede a compressed block.
+	// frameHeader is the size of the checksum and the length that precede the value of a frame.
 	frameHeader = 8
 )
 
@@ -46,10 +53,38 @@ func (id undoFileID) key() []byte {
 }
 
 // undoExtent describes a file of undo records. Size is the number of its bytes that are in use, and Last is the newest Position of its
-// records. The struct is stored in Pebble in the format of encoding/binary.
+// records.
 type undoExtent struct {
 	Size int64
 	Last delta.Position
+	// ends is nil unless the file has the entries of queues instead. It has the Pebble key of the last entry of each, and Last is then endless.
+	ends [][]byte
+}
+
+// extentSize is the length of an undoExtent's encoding up to its ends.
+const extentSize = 8 + delta.PositionSize
+
+func (e undoExtent) encode() []byte {
+	out := e.Last.AppendBinary(binary.BigEndian.AppendUint64(nil, uint64(e.Size)))
+	for _, key := range e.ends {
+		out = append(append(out, byte(len(key))), key...)
+	}
+	return out
+}
+
+func decodeExtent(value []byte) (e undoExtent, ok bool) {
+	if len(value) < extentSize {
+		return e, false
+	}
+	last, err := delta.DecodePosition(value[8:extentSize])
+	e.Size, e.Last = int64(binary.BigEndian.Uint64(value)), last
+	for rest := value[extentSize:]; len(rest) > 0; rest = rest[1+int(rest[0]):] {
+		if int(rest[0]) < prefixSize || int(rest[0]) >= len(rest) {
+			return e, false
+		}
+		e.ends = append(e.ends, bytes.Clone(rest[1:][:rest[0]]))
+	}
+	return e, err == nil
 }
 
 // undoReference locates a block of undo records in a file outside Pebble. Pebble stores it instead of the block, in the format of
@@ -74,136 +109,185 @@ type undoFiles struct {
 	mu struct {
 		sync.Mutex
 		extents map[undoFileID]undoExtent
-		// open is the file to which blocks are appended, or nil. writeFailed is set once a write to it has failed.
-		open        vfs.File
-		id          undoFileID
-		writeFailed bool
+		// undo and queues are the files to which frames are appended.
+		undo, queues openFile
 	}
+}
+
+// openFile is a file that takes frames. The zero value has no file yet.
+type openFile struct {
+	id       undoFileID
+	file     vfs.File
+	appender *appender.Appender
+	// hasFailed is set once a write has failed.
+	hasFailed bool
 }
 
 func (s *Store) undoPath(id undoFileID) string { return s.opts.FS.PathJoin(s.opts.Dir, id.name()) }
 
-// framedBlock is a block of undo records that the batch's commit will append to a file outside Pebble. key is the block's Pebble key. offset
-// is where the block's frame begins in Batch.frames. A frame is a checksum, a length and the compressed block.
-type framedBlock struct {
-	key    []byte
-	offset int
+// pendingFrames are the values that a batch's commit will append to one file outside Pebble. A frame is a checksum of all that follows it, a
+// length in four bytes, and the value.
+type pendingFrames struct {
+	frames []byte
+	// keys has the Pebble key of each value, and offsets the start of its frame.
+	keys    [][]byte
+	offsets []int
+}
+
+// add appends a frame. fill gets room bytes, and returns how many of them the value takes.
+func (p *pendingFrames) add(key []byte, room int, fill func([]byte) int) (value []byte) {
+	start := len(p.frames)
+	p.keys, p.offsets = append(p.keys, bytes.Clone(key)), append(p.offsets, start)
+	frame := p.frames
+	if need := frameHeader + room; cap(frame)-start < need {
+		frame = slices.Grow(frame, max(need, start)) // append alone would grow it by a quarter, and copy each frame five times.
+	}
+	size := fill(frame[start+frameHeader : start+frameHeader+room])
+	p.frames = frame[:start+frameHeader+size]
+	binary.BigEndian.PutUint32(p.frames[start+4:], uint32(size))
+	binary.BigEndian.PutUint32(p.frames[start:], crc32.ChecksumIEEE(p.frames[start+4:]))
+	return p.value(len(p.keys) - 1)
+}
+
+func (p *pendingFrames) value(i int) []byte {
+	frame := p.frames[p.offsets[i]:]
+	return slices.Clip(frame[frameHeader:][:binary.BigEndian.Uint32(frame[4:])])
 }
 
 // putUndo adds an undo record, or a block of them, to the batch. With Options.UndoInFiles, a large block does not enter Pebble. It is
-// compressed into b.frames instead, and the commit appends it to a separate file.
+// compressed into a frame instead, and the commit appends it to a separate file.
 func (b *Batch) putUndo(key, value []byte) error {
 	if !b.store.opts.UndoInFiles || b.spilled != nil || len(value) < minUndoFileBlockBytes || !isUndoBlock(key, value) {
 		return b.afterWrite(b.b.Set(key, value, nil))
 	}
-	start := len(b.frames)
-	b.pendingBlocks = append(b.pendingBlocks, framedBlock{append([]byte{}, key...), start})
-	b.pendingBlockBytes += len(value)
-	// The frame is a checksum of all that follows it, the compressed length in four bytes, and the compressed block.
-	b.frames = append(b.frames, make([]byte, frameHeader+s2.MaxEncodedLen(len(value)))...)
-	size := len(s2.Encode(b.frames[start+frameHeader:], value)) //lint:ignore SA1019 Undo files are stored in this format.
-	b.frames = b.frames[:start+frameHeader+size]
-	binary.BigEndian.PutUint32(b.frames[start+4:], uint32(size))
-	binary.BigEndian.PutUint32(b.frames[start:], crc32.ChecksumIEEE(b.frames[start+4:]))
+	b.pendingBytes += len(value)
+	b.pendingUndo.add(key, s2.MaxEncodedLen(len(value)), func(room []byte) int {
+		return len(s2.Encode(room, value)) //lint:ignore SA1019 Undo files are stored in this format.
+	})
 	return b.afterWrite(nil)
 }
 
-// writeBlocksToPebble decompresses the blocks of undo records that were waiting to go into a separate file, and adds them to the Pebble batch
-// instead.
-func (b *Batch) writeBlocksToPebble() (err error) {
-	var block []byte
-	for i := 0; i < len(b.pendingBlocks) && err == nil; i++ {
-		frame := b.frames[b.pendingBlocks[i].offset:]
-		if block, err = s2.Decode(block, frame[frameHeader:][:binary.BigEndian.Uint32(frame[4:])]); err == nil {
-			err = b.b.Set(b.pendingBlocks[i].key, block, nil)
+// writeFramesToPebble adds the values that were waiting to go into a separate file to the Pebble batch instead. tag says which they are.
+func (b *Batch) writeFramesToPebble(p *pendingFrames, tag byte) (err error) {
+	for i := 0; i < len(p.keys) && err == nil; i++ {
+		var value []byte
+		if value, err = unpackFrame(tag, p.value(i)); err == nil {
+			err = b.b.Set(p.keys[i], value, nil)
 		}
 	}
-	b.pendingBlocks, b.frames, b.pendingBlockBytes = nil, nil, 0
+	*p = pendingFrames{}
 	return err
 }
 
-// writeBlocksToUndoFile appends the batch's large blocks of undo records to the open undo file, and adds a reference to each block to the
-// Pebble batch. The blocks go into Pebble instead if the file cannot be written. They also do if they begin at or below floor, because a file
-// with only such records may be removed at any time.
+func unpackFrame(tag byte, value []byte) ([]byte, error) {
+	if tag == queueReferenceTag {
+		return value, nil
+	}
+	return s2.Decode(nil, value)
+}
+
+// writeBlocksToUndoFile is writeFrames for the batch's large blocks of undo records. They go into Pebble instead if they begin at or below
+// floor, because a file with only such records may be removed at any time.
 func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
-	if len(b.pendingBlocks) == 0 {
+	p := &b.pendingUndo
+	if len(p.keys) == 0 {
 		return nil
 	}
-	if first, _ := delta.DecodePosition(b.pendingBlocks[0].key[prefixSize:]); !floor.Less(first) {
-		return b.writeBlocksToPebble()
+	if first, _ := delta.DecodePosition(p.keys[0][prefixSize:]); !floor.Less(first) {
+		return b.writeFramesToPebble(p, undoReferenceTag)
 	}
-	id, extent, ok := b.store.appendFrames(b.frames, b.pos)
+	return b.writeFrames(p, undoReferenceTag, &b.buffers.undoFrames)
+}
+
+// writeFrames appends values to the open file for their tag, and adds a reference to each to the Pebble batch. The values go into Pebble
+// instead if the file cannot be written. Their buffer is left in spare for the next batch, unless it has grown large.
+func (b *Batch) writeFrames(p *pendingFrames, tag byte, spare *[]byte) error {
+	if len(p.keys) == 0 {
+		return nil
+	}
+	id, extent, ok := b.store.appendFrames(p, tag, b.pos)
 	if !ok {
-		return b.writeBlocksToPebble()
+		return b.writeFramesToPebble(p, tag)
 	}
-	set := func(key []byte, data any) error {
-		value, err := binary.Append(nil, binary.BigEndian, data)
-		if err != nil {
-			return err
-		}
-		return b.b.Set(key, value, nil)
-	}
-	err := set(id.key(), extent)
-	for _, f := range b.pendingBlocks {
-		if err == nil {
-			// The batch's frames have just been appended, so they are the last bytes of the file.
-			offset := extent.Size - int64(len(b.frames)-f.offset)
-			err = set(f.key, undoReference{undoReferenceTag, id, offset})
+	err := b.b.Set(id.key(), extent.encode(), nil)
+	for i := 0; i < len(p.keys) && err == nil; i++ {
+		// The batch's frames have just been appended, so they are the last bytes of the file.
+		offset := extent.Size - int64(len(p.frames)-p.offsets[i])
+		var reference []byte
+		if reference, err = binary.Append(nil, binary.BigEndian, undoReference{tag, id, offset}); err == nil {
+			err = b.b.Set(p.keys[i], reference, nil)
 		}
 	}
-	// The next batch reuses the buffer, unless it has grown large.
-	if cap(b.frames) <= int(b.store.opts.Batch/8) {
-		b.buffers.frames = b.frames[:0]
+	if cap(p.frames) <= int(b.store.opts.Batch/2) {
+		poison.Bytes(p.frames)
+		*spare = p.frames[:0]
 	}
 	return err
 }
 
-// appendFrames appends frames to the open undo file, which it creates if necessary. ok is false if the file cannot be written.
-func (s *Store) appendFrames(frames []byte, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
-	f := &s.undoFiles.mu
-	f.Lock()
-	defer f.Unlock()
-	if f.open == nil {
+// appendFrames appends frames to the open file for their tag, which it creates if necessary. ok is false if the file cannot be written.
+func (s *Store) appendFrames(p *pendingFrames, tag byte, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
+	files := &s.undoFiles.mu
+	files.Lock()
+	defer files.Unlock()
+	f, isUndo := &files.queues, tag == undoReferenceTag
+	if isUndo {
+		f = &files.undo
+	}
+	if f.file == nil {
 		id := undoFileID(rand.Uint64()) // The id is random, so that no name is reused after a crash or a restore.
 		file, err := s.opts.FS.Create(s.undoPath(id), vfs.WriteCategory)
 		if err != nil {
 			return 0, undoExtent{}, false
 		}
-		f.open, f.id, f.writeFailed, f.extents[id] = file, id, false, undoExtent{}
+		*f, files.extents[id] = openFile{id: id, file: file, appender: appender.New(s.opts.FS, s.undoPath(id))}, undoExtent{}
 	}
-	// A failed write may have left some of its bytes, so the offsets of later frames would be wrong. The file therefore takes no more frames.
-	if !f.writeFailed {
-		_, err := f.open.Write(frames)
-		f.writeFailed = err != nil
-		if err == nil {
-			f.extents[f.id] = undoExtent{f.extents[f.id].Size + int64(len(frames)), maxPosition(f.extents[f.id].Last, at)}
-		}
+	extent := files.extents[f.id]
+	// A failed write may have left some of its bytes, so the file takes no more frames.
+	if !f.hasFailed {
+		// Subscribers soon read undo records, but only a replay reads a queue.
+		w := f.appender.Begin(f.file, extent.Size, isUndo)
+		_, _ = w.Write(p.frames) // Finish returns its error.
+		f.hasFailed = w.Finish() != nil
 	}
-	return f.id, f.extents[f.id], !f.writeFailed
+	if f.hasFailed {
+		return 0, undoExtent{}, false
+	}
+	extent.Size += int64(len(p.frames))
+	if isUndo {
+		extent.Last = maxPosition(extent.Last, at)
+	} else {
+		extent.Last, extent.ends = endless, withEnds(extent.ends, p.keys)
+	}
+	files.extents[f.id] = extent
+	return f.id, extent, true
 }
 
-// sealUndo syncs and closes the file to which blocks of undo records are being appended, so that later blocks go to a new file. It returns
-// all files of undo records that are in use, which are then durable and immutable.
+// sealUndo syncs and closes the files to which frames are being appended, so that later frames go to new files. It returns all such files
+// that are in use, which are then durable and immutable.
 func (s *Store) sealUndo() map[undoFileID]undoExtent {
 	f := &s.undoFiles
 	f.sealing.Lock()
 	defer f.sealing.Unlock()
 	f.mu.Lock()
-	file, id, sealed := f.mu.open, f.mu.id, maps.Clone(f.mu.extents)
-	f.mu.open = nil
+	open, sealed := []openFile{f.mu.undo, f.mu.queues}, maps.Clone(f.mu.extents)
+	f.mu.undo, f.mu.queues = openFile{}, openFile{}
 	f.mu.Unlock()
-	if file != nil {
-		if err := errors.Join(vfs.WriteOut(file, 0, sealed[id].Size), file.Sync(), file.Close(), vfs.SyncDir(s.db.WaitingFS(), s.opts.Dir)); err != nil {
-			s.opts.Fatal(wrap("sync "+s.undoPath(id), err))
+	for _, one := range open {
+		if one.file == nil {
+			continue
+		}
+		one.appender.Rest()
+		if err := errors.Join(vfs.WriteOut(one.file, 0, sealed[one.id].Size), one.file.Sync(), one.file.Close(), vfs.SyncDir(s.db.WaitingFS(), s.opts.Dir)); err != nil {
+			s.opts.Fatal(wrap("sync "+s.undoPath(one.id), err))
 		}
 	}
 	return sealed
 }
 
-// referenceIn decodes a value of the undo keyspace that points to a block in a file outside Pebble. ok is false if the value holds the undo
-// records itself.
+// referenceIn decodes a value of the undo keyspace or of a queue that points into a file outside Pebble. ok is false for any other value.
 func referenceIn(value []byte) (ref undoReference, ok bool) {
-	if len(value) == 0 || value[0] != undoReferenceTag {
+	if len(value) == 0 || value[0] != undoReferenceTag && value[0] != queueReferenceTag {
 		return ref, false
 	}
 	_, err := binary.Decode(value, binary.BigEndian, &ref)
@@ -215,17 +299,26 @@ func referenceIn(value []byte) (ref undoReference, ok bool) {
 // from being removed.
 func (s *Store) undoValue(it *pebble.Iterator) ([]byte, error) {
 	value, err := it.ValueAndErr()
-	ref, ok := referenceIn(value)
-	if !ok {
-		return value, wrap("read undo", err)
-	}
-	compressed, err := s.readFrame(s.db.WaitingFS(), ref.File, ref.Offset)
 	if err == nil {
-		value, err = s2.Decode(nil, compressed)
-	} else if errs.Is(err, errs.Corrupt) {
-		s.db.NoteDamage(err)
+		value, err = s.resolve(value)
 	}
 	return value, wrap("read undo", err)
+}
+
+// resolve returns the value to which a reference points, or its argument if that is no reference.
+func (s *Store) resolve(value []byte) ([]byte, error) {
+	ref, ok := referenceIn(value)
+	if !ok {
+		return value, nil
+	}
+	value, err := s.readFrame(s.db.WaitingFS(), ref.File, ref.Offset)
+	if err == nil {
+		return unpackFrame(ref.Tag, value)
+	}
+	if errs.Is(err, errs.Corrupt) {
+		s.db.NoteDamage(err)
+	}
+	return nil, err
 }
 
 // visitUndo visits the undo records of the Pebble entry at which the iterator is positioned.
@@ -237,7 +330,7 @@ func (s *Store) visitUndo(it *pebble.Iterator, visit undoVisitor) error {
 	return eachUndo(it.Key(), value, visit)
 }
 
-// readFrame returns the compressed block at an offset of an undo file. Errors: Corrupt.
+// readFrame returns the value of the frame at an offset of an undo file. Errors: Corrupt.
 func (s *Store) readFrame(fs vfs.FS, id undoFileID, offset int64) ([]byte, error) {
 	f, err := fs.Open(s.undoPath(id))
 	if errors.Is(err, os.ErrNotExist) {

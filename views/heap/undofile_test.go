@@ -56,7 +56,7 @@ func expireAll(t *testing.T, s *Store) {
 func TestUndoFilesEqualBlocks(t *testing.T) {
 	writes := 0
 	full := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, undoSuffix) {
+		if op.Kind == errorfs.OpFileWriteAt && strings.HasSuffix(op.Path, undoSuffix) {
 			if writes++; writes > 1 {
 				return syscall.ENOSPC
 			}

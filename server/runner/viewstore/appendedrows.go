@@ -149,7 +149,7 @@ func (a *appendedRows) writeJournal(b *Batch, rec arrow.Record) (err error) {
 			*chunk = appendRow(*chunk, reader.peek(i))
 			a.head.Next++
 		}
-		if err := b.SetIndex(a.rel.ID, entryKey(a.head.Next), *chunk); err != nil {
+		if err := b.Enqueue(a.rel.ID, entryKey(a.head.Next), *chunk); err != nil {
 			return err
 		}
 	}

@@ -97,7 +97,7 @@ func eachInChunk(rel *catalog.Relation, chunk []byte, fn func(row.Row) error) (e
 	return err
 }
 
-// entryHeader precedes the encoded rows in each entry of a view's journal. The journal is stored as an internal index of the key-value
+// entryHeader precedes the encoded rows in each entry of a view's journal. The journal is stored as a queue of the key-value
 // store, under the view's id.
 type entryHeader struct {
 	// First is the row number (ordinal) of the entry's first row. At is the end Position of the tick that produced the rows, and Time is
@@ -118,15 +118,23 @@ var errStopScan = errors.New("the scan has read enough")
 func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func(h entryHeader, chunk []byte) error) (err error) {
 	it := from.IndexScan(view, entryKey(ordinal+1), nil, false)
 	for err == nil && it.Next() {
-		var h entryHeader
-		if n, invalid := binary.Decode(it.Value(), binary.BigEndian, &h); invalid != nil {
-			err = errs.New(errs.Corrupt, "the journal of materialized view %d: %w", view, invalid)
-		} else {
-			err = fn(h, it.Value()[n:])
-		}
+		err = readEntry(it, view, fn)
 	}
 	if err == errStopScan {
 		err = nil
 	}
 	return errors.Join(err, it.Err(), it.Close())
+}
+
+func readEntry(it *heap.Iterator, view delta.RelationID, fn func(h entryHeader, chunk []byte) error) error {
+	entry, err := it.Queued()
+	if err != nil {
+		return err
+	}
+	var h entryHeader
+	n, err := binary.Decode(entry, binary.BigEndian, &h)
+	if err != nil {
+		return errs.New(errs.Corrupt, "the journal of materialized view %d: %w", view, err)
+	}
+	return fn(h, entry[n:])
 }
