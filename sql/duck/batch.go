@@ -36,10 +36,9 @@ func (b *Batch) Fields() []Field { return b.fields }
 // Vector returns DuckDB's raw column for result column i, for callers that write values without making row.Values.
 func (b *Batch) Vector(i int) *wire.Vector { return &b.vectors[b.fields[i].Column] }
 
-// AppendRows appends the batch's rows.
-func (b *Batch) AppendRows(dst []row.Row) ([]row.Row, error) {
+// appendRows appends the batch's rows, which use values. That has a NULL for each field of each row.
+func (b *Batch) appendRows(dst []row.Row, values []row.Value) ([]row.Row, error) {
 	n := len(b.fields)
-	values := make([]row.Value, b.rows*n)
 	for c := range b.fields {
 		if err := b.fill(values, c); err != nil {
 			return dst, err

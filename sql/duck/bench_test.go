@@ -75,7 +75,7 @@ func BenchmarkSelectStar(b *testing.B) {
 					if raw {
 						continue
 					}
-					if _, err := batch.AppendRows(nil); err != nil {
+					if _, err := batch.appendRows(nil, make([]row.Value, batch.Len()*len(batch.Fields()))); err != nil {
 						b.Fatal(err)
 					}
 				}

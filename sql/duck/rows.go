@@ -14,6 +14,11 @@ import (
 
 // Rows is a running query's stream of batches. It is used by one goroutine and must be closed.
 type Rows struct {
+	// Reuses lets Next overwrite the rows that it has returned before.
+	Reuses bool
+	rows   []row.Row
+	values []row.Value
+
 	slot   *slot
 	fields []Field
 	types  []wire.Type
@@ -222,13 +227,20 @@ func (r *Rows) NextBatch() (*Batch, error) {
 	return &Batch{rows: n, fields: r.fields, vectors: vectors}, nil
 }
 
-// Next gives the next rows, at least one, or io.EOF. The rows stay valid.
+// Next gives the next rows, at least one, or io.EOF. The rows stay valid, unless Reuses is set.
 func (r *Rows) Next() ([]row.Row, error) {
 	b, err := r.NextBatch()
 	if err != nil {
 		return nil, err
 	}
-	return b.AppendRows(nil)
+	n := b.rows * len(b.fields)
+	if !r.Reuses || n > len(r.values) {
+		r.rows, r.values = nil, make([]row.Value, n)
+	} else {
+		clear(r.values[:n])
+	}
+	r.rows, err = b.appendRows(r.rows[:0], r.values)
+	return r.rows, err
 }
 
 // Close ends the query, interrupting it when rows are left.

@@ -205,6 +205,9 @@ func (d *delegation) start(ctx context.Context, t *duck.Translated) (_ exec.Rows
 	if err != nil {
 		return nil, asDeclined(dataErrorAsUnsupported(err))
 	}
+	if leaf, isWhole := d.plan.(*exec.Delegated); isWhole && len(d.parts) == 1 && !leaf.MayDeclineLate {
+		d.rows.direct = rows
+	}
 	return engineRows{rows, t.FailsLate}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/row"
 	"github.com/miracledb/miracledb/log"
+	"github.com/miracledb/miracledb/sql/duck"
 	"github.com/miracledb/miracledb/sql/exec"
 )
 
@@ -18,6 +19,8 @@ type Rows struct {
 	engine  string
 	at      log.Position
 	profile *exec.Profile // nil unless the query runs for EXPLAIN ANALYZE
+	// direct is DuckDB's result if its batches are the query's, or nil.
+	direct *duck.Rows
 	// prefetched says that the first batch has been read in advance. The next call of Next returns first and firstErr.
 	prefetched bool
 	first      []row.Row
@@ -26,6 +29,13 @@ type Rows struct {
 	// returns it.
 	batchBytes limit.Bytes
 	memoryErr  error
+}
+
+// ReuseRows says that the caller keeps no row beyond the next call of Next.
+func (r *Rows) ReuseRows() {
+	if r.direct != nil {
+		r.direct.Reuses = true
+	}
 }
 
 // Next returns the next batch, which is valid until the next call, or io.EOF.

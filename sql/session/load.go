@@ -90,6 +90,7 @@ func (s *frame) copy(ctx context.Context, p *prepared, st *plan.Copy, args []row
 		if err != nil {
 			return nil, err
 		}
+		rows.ReuseRows()
 		columns := describeQuery(st.Query)
 		return &result{columns: columns, rows: rows, word: "COPY", copy: &sql.Copy{Format: format, Columns: columns}}, nil
 	}
