@@ -105,3 +105,14 @@ func TestAnErasureRemovesTheRecordsThatRepeatARow(t *testing.T) {
 	nodetest.Exec(t, c, "DROP TABLE t")
 	nodetest.Expect(t, c, "SELECT _value::jsonb ->> 'name', count(*) FROM t WHERE _value IS NOT NULL GROUP BY 1", "bob|3")
 }
+
+// Without a key, a consumer finds a row by all the fields of its old image.
+func TestADroppedColumnLeavesTheRowsOfAConsumerWithoutAKey(t *testing.T) {
+	c := nodetest.Start(t).Connect(t)
+	nodetest.Exec(t, c, "CREATE TABLE t (a int, b text); INSERT INTO t VALUES (1, 'x'), (1, 'y'), (2, 'z')",
+		"CREATE PUBLICATION p FOR TABLE t WITH (topic = 'out', format = 'debezium')")
+	for _, step := range []string{"SELECT", "ALTER TABLE t DROP b", "DELETE FROM t WHERE a = 2"} {
+		nodetest.Exec(t, c, step)
+		nodetest.Eventually(t, c, differs(sumOfImages("out", ""), "t"), "")
+	}
+}

@@ -258,9 +258,10 @@ func (r *Records) renamesLabels(was *Records) bool {
 }
 
 // changesFields reports whether the records of an earlier plan for the same relation have other keys, name a field otherwise, or lack a value.
-// A dropped column, or a new one with NULL and an unused name, outdates no record.
+// A new column with NULL and an unused name outdates no record. A dropped one does so only where consumers find a row by all its fields.
 func (r *Records) changesFields(was *Records) bool {
-	return !slices.Equal(r.Key, was.Key) || slices.ContainsFunc(r.listSent(), func(i int) bool {
+	losesField := len(r.Key) == 0 && slices.ContainsFunc(was.Value, func(i int) bool { return !slices.Contains(r.Value, i) })
+	return losesField || !slices.Equal(r.Key, was.Key) || slices.ContainsFunc(r.listSent(), func(i int) bool {
 		now := &r.Relation.Columns[i]
 		if i >= len(was.Relation.Columns) {
 			return now.Before != nil || hasDropped(r.Relation, now.Name)
