@@ -28,7 +28,9 @@ type unapplied struct {
 	// change is the reason of the first other change event of Debezium, or "".
 	change string
 	// lacking is a column for which the newest change event has no field, or "".
-	lacking  string
+	lacking string
+	// lost is a column whose field the change events have had, and then lacked, or "".
+	lost     string
 	searched int // the number of all its rejected records
 }
 
@@ -87,6 +89,9 @@ func (n *Node) raiseRejectedAlarms(v httpapi.Viewer, raise func(severity, messag
 		} else if search.found.lacking != "" && v.Sees(table) { // The alarm of a renamed column's new field says more.
 			raise("error", fmt.Sprintf("table %q differs from its source: the newest change event has no field for the column %q", table.Name, search.found.lacking),
 				fmt.Sprintf("Drop or rename the column as on the source. If only this table is to have it, list it in the option %s.", mapping.IgnoredFields))
+		} else if search.found.lost != "" && v.Sees(table) {
+			raise("error", fmt.Sprintf("table %q differs from its source, which has dropped the column %q and added it again", table.Name, search.found.lost),
+				fmt.Sprintf("Drop and add the column here too, and have the connector take a snapshot. To keep the old values, list it in the option %s.", mapping.IgnoredFields))
 		}
 	}
 	n.rejected.last = slow
@@ -106,11 +111,15 @@ func (n *Node) findUnapplied(tables *heap.Snapshot, table, rejected *catalog.Rel
 	if tables.IsBehind(rejected.ID) {
 		return found, nil
 	}
-	lacking, _, err := tables.GetIndex(rejected.ID, ingest.LackingKey)
+	findColumn := func(key []byte) string {
+		names, _, failure := tables.GetIndex(rejected.ID, key)
+		err = errors.Join(err, failure)
+		return ingest.FindLacking(table, ingest.SplitNames(names))
+	}
+	found.lacking, found.lost = findColumn(ingest.LackingKey), findColumn(ingest.LostKey)
 	if err != nil {
 		return found, err
 	}
-	found.lacking = ingest.FindLacking(table, strings.Split(string(lacking), "\x00"))
 	it := tables.Scan(rejected.ID, nil, nil, false)
 	defer func() { err = errors.Join(err, it.Err(), it.Close()) }()
 	var codec *ingest.Codec

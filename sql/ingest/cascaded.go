@@ -17,9 +17,9 @@ import (
 // lack those changes until the leader reports each row in a record with cascadedHeader. Such a record changes no row, because with an external
 // log a producer's newer record may overtake it. A consumer and a later declaration read it like any other.
 
-// ReportsCascades reports whether a table's topic gets records of the rows that a produced record's cascade has changed. The topics of other
+// TakesReports reports whether a table's topic gets records of the rows that a produced record's cascade has changed. The topics of other
 // programs do not, and neither do those whose consumers could not read SQL's records.
-func ReportsCascades(table *catalog.Relation) bool {
+func TakesReports(table *catalog.Relation) bool {
 	format := table.Options["format"]
 	return table.Keyed() && !table.OverExternalTopic && (format == "" || format == "json") && checkFit(table) == nil
 }
@@ -34,9 +34,9 @@ type Report struct {
 // IsOf reports whether the record has a stored row. nil stands for a deleted row.
 func (r Report) IsOf(stored []byte) bool { return r.hash == xxh3.Hash(stored) }
 
-// CascadeRecord returns the row of RawRecords that reports the row at key, in a topic with n partitions. stored is the encoded form of r.
+// ReportRecord returns the row of RawRecords that reports the row at key, in a topic with n partitions. stored is the encoded form of r.
 // If stored is nil, the row is deleted, and r only supplies its key.
-func CascadeRecord(table *catalog.Relation, key, stored []byte, r row.Row, n int32, now time.Time) (row.Row, error) {
+func ReportRecord(table *catalog.Relation, key, stored []byte, r row.Row, n int32, now time.Time) (row.Row, error) {
 	old := r
 	if stored == nil {
 		r = nil

@@ -91,6 +91,26 @@ func TestAColumnThatTheSourceDropsIsAnAlarm(t *testing.T) {
 	s.expectAlarm("t", "")
 }
 
+func TestAColumnThatTheSourceDropsAndAddsAgainIsAnAlarm(t *testing.T) {
+	s := start(t)
+	for name, isOneBatch := range map[string]bool{"together": true, "apart": false} {
+		s.exec("CREATE TABLE " + name + " (id int PRIMARY KEY, n int, note text)")
+		s.send(updated(name, 1, `"n":1`), updated(name, 2, `"n":2,"note":"stale"`))
+		s.expectAlarm(name, "")
+		dropped, added := updated(name, 1, `"n":3`), updated(name, 1, `"n":4,"note":null`)
+		if isOneBatch {
+			s.send(dropped, added)
+		} else {
+			s.send(dropped)
+			s.send(added)
+		}
+		s.exec("ALTER TABLE " + name + " ALTER n TYPE bigint USING n + 1")
+		s.expectAlarm(name, `dropped the column \"note\" and added it again`)
+		s.exec("ALTER TABLE "+name+" DROP note", "ALTER TABLE "+name+" ADD note text")
+		s.expectAlarm(name, "")
+	}
+}
+
 func TestColumnsThatNeedNoField(t *testing.T) {
 	s := start(t)
 	s.exec("CREATE TABLE own (id int PRIMARY KEY, n int, twice int GENERATED ALWAYS AS (n * 2) STORED, op text, loaded timestamptz DEFAULT now())",

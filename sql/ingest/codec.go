@@ -104,14 +104,12 @@ type Decoded struct {
 	Incomplete bool
 	// Retried are the records that are copies of rejected records (see Retry).
 	Retried []Retried
-	// Reports are those of the records that SQL has written for cascades (see CascadeRecord).
+	// Reports are those of the records that SQL has written for cascades (see ReportRecord).
 	Reports []Report
 	// Keys is what the records show about the key_format of a table that has yet to settle on one.
 	Keys KeyEvidence
-	// HasSourceRow says that a change event of Debezium has written a row. Lacking names the columns for which the last such row has no field,
-	// each followed by a zero byte.
-	HasSourceRow bool
-	Lacking      []byte
+	// Lacking lists, for each run of Debezium's change events that write rows, the columns for which they have no field.
+	Lacking [][]string
 	// provisional is set when a schema that is registered later could change what a record means.
 	provisional bool
 }

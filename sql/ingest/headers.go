@@ -24,7 +24,7 @@ const (
 	retiredHeader = "miracledb.retired"
 	// replicatedHeader marks the first record of a batch that a subscription has written.
 	replicatedHeader = "miracledb.replicated"
-	// cascadedHeader marks a record that only repeats a row for consumers: see CascadeRecord.
+	// cascadedHeader marks a record that only repeats a row for consumers: see ReportRecord.
 	cascadedHeader = "miracledb.cascaded"
 	// publishedHeader marks a record that a publication has added to SQL's transaction. It is no row yet, and is read as a producer's record.
 	publishedHeader = "miracledb.published"

@@ -1,7 +1,9 @@
 package ingest
 
 import (
+	"encoding/binary"
 	"slices"
+	"strings"
 
 	"github.com/miracledb/miracledb/internal/row/mapping"
 	"github.com/miracledb/miracledb/log/record"
@@ -9,10 +11,28 @@ import (
 )
 
 // Debezium has no event for a dropped column: the later rows lack its field. So do the rows from before a column was added, and a replay could
-// not tell the two apart. Such events are therefore not rejected. The applier stores which columns the newest one lacks.
+// not tell the two apart. Such events are therefore not rejected. The applier stores which columns they lack.
 
-// LackingKey is the only entry of the index that has the id of a table's rejected records. Its value is Decoded.Lacking.
-var LackingKey = []byte("lacking")
+// These entries of the index that has the id of a table's rejected records are lists of columns: see SplitNames.
+var (
+	// LackingKey has the columns for which the newest change event has no field.
+	LackingKey = []byte("lacking")
+	// LostKey has those whose field has ended within a partition. Unchanged rows keep its values, also if the source adds it again.
+	LostKey = []byte("lost")
+)
+
+// FilledKey has the columns for which the newest change event of a partition has a field.
+func FilledKey(partition int32) []byte {
+	return binary.BigEndian.AppendUint32([]byte("filled"), uint32(partition))
+}
+
+// JoinNames is the inverse of SplitNames.
+func JoinNames(names []string) []byte { return []byte(strings.Join(names, "\x00")) }
+
+// SplitNames reads a list of columns.
+func SplitNames(list []byte) []string {
+	return strings.FieldsFunc(string(list), func(r rune) bool { return r == 0 })
+}
 
 // noteLacking follows the decoding of a record. isApplied says that it has written a row.
 func (c *Codec) noteLacking(d *Decoded, r *record.Record, isApplied bool) {
@@ -28,12 +48,25 @@ func (c *Codec) noteLacking(d *Decoded, r *record.Record, isApplied bool) {
 	if lacks && hasHeader(*r, retriedHeader) {
 		return
 	}
-	d.HasSourceRow, d.Lacking = true, d.Lacking[:0]
+	var lacking []string
 	for _, i := range unfilled {
 		if column := &c.Relation.Columns[i]; needsField(column) {
-			d.Lacking = append(append(d.Lacking, column.Name...), 0)
+			lacking = append(lacking, column.Name)
 		}
 	}
+	if n := len(d.Lacking); n == 0 || !slices.Equal(d.Lacking[n-1], lacking) {
+		d.Lacking = append(d.Lacking, lacking)
+	}
+}
+
+// ListFilled returns the columns of a table that need a field, apart from some.
+func ListFilled(table *catalog.Relation, lacking []string) (names []string) {
+	for i := range table.Columns {
+		if c := &table.Columns[i]; needsField(c) && !slices.Contains(lacking, c.Name) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
 }
 
 func needsField(c *catalog.Column) bool { return !c.Hidden && c.Generated == "" && !isNow(c.Default) }

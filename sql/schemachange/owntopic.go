@@ -104,7 +104,7 @@ func (d *definer) repeatRows(table *catalog.Relation) error {
 		if _, isWritten := s.session.Tx().Own(table.ID, key); isWritten {
 			return nil
 		}
-		record, err := ingest.CascadeRecord(produced, key, rows.Encode(r), r, topic.Partitions, now)
+		record, err := ingest.ReportRecord(produced, key, rows.Encode(r), r, topic.Partitions, now)
 		if err != nil {
 			return err
 		}

@@ -158,8 +158,8 @@ func (s *Changer) WriteRenamed(ctx context.Context) error {
 
 // mayRepeatRows reports whether the server may write a table's rows to its topic again. A topic that no table has created is its producers'.
 func (s *Changer) mayRepeatRows(ctx context.Context, table *catalog.Relation) (bool, error) {
-	if !ingest.ReportsCascades(table) || table.CreatedTopic {
-		return ingest.ReportsCascades(table), nil
+	if !ingest.TakesReports(table) || table.CreatedTopic {
+		return ingest.TakesReports(table), nil
 	}
 	return s.isTopicOfRelation(ctx, table.Topic)
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // The applier lists the rows that a produced record's cascade or an overtaken transaction has changed, in the index that has their table's id.
-// This file writes the records that the table's topic lacks for them (ingest.CascadeRecord). The applier removes a row from the list when it
+// This file writes the records that the table's topic lacks for them (ingest.ReportRecord). The applier removes a row from the list when it
 // sees the record of its present version, so a crash or a failover can repeat a record but not lose one.
 
 // reportedRows and reportedBytes bound one commit of ReportCascades, for which the writers of those rows wait.
@@ -26,7 +26,7 @@ var errEnough = errors.New("enough rows for one commit")
 // EachUnreported visits the rows of a table whose present version its topic lacks, from a key on. r has the row's key columns.
 func (s *Sequencer) EachUnreported(ctx context.Context, table *catalog.Relation, from []byte, visit func(key []byte, r row.Row) error) (err error) {
 	// A member of an earlier release would take the records for writes.
-	if !ingest.ReportsCascades(table) || log.LevelOf(s.o.Log) < log.LevelExact {
+	if !ingest.TakesReports(table) || log.LevelOf(s.o.Log) < log.LevelExact {
 		return nil
 	}
 	if err := s.AwaitRelation(ctx, table.ID); err != nil {
@@ -70,7 +70,7 @@ func (tx *Tx) reportRow(ctx context.Context, table *catalog.Relation, key []byte
 		}
 	}
 	topic, _ := tx.seq.o.Log.TopicByID(table.Topic)
-	record, err := ingest.CascadeRecord(tx.seq.Followed(table), key, stored, r, topic.Partitions, now)
+	record, err := ingest.ReportRecord(tx.seq.Followed(table), key, stored, r, topic.Partitions, now)
 	if err != nil {
 		return err
 	}

@@ -63,6 +63,11 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 		delete(a.codecs, before.ID)
 		delete(a.sqlReaders, before.ID)
 	}
+	if a.batch != nil && after != nil && after.Kind == catalog.Table && (before != nil || after.Replaces != 0) {
+		if err := a.forgetColumns(after); err != nil {
+			return err
+		}
+	}
 	// There is nothing to remove for a new relation, or in a replay of appends that the heap already has (a.batch is nil).
 	if a.batch == nil || before == nil {
 		return nil

@@ -10,13 +10,13 @@ import (
 	"github.com/miracledb/miracledb/views/rows"
 )
 
-// This file lists the rows whose last record in their table's topic is outdated, until the topic has a new one (ingest.CascadeRecord). A cascade
+// This file lists the rows whose last record in their table's topic is outdated, until the topic has a new one (ingest.ReportRecord). A cascade
 // has changed them, or an overtaken transaction has. The list is the index that has the table's id. An entry is a row's key, and its value is a
 // row with only the key columns, which a tombstone needs.
 
 // writeEffect writes a change that the action of a foreign key has caused.
 func (a *Applier) writeEffect(f *effect) error {
-	if err := a.writeRow(&f.RecordChange); err != nil || !ingest.ReportsCascades(f.Relation) {
+	if err := a.writeRow(&f.RecordChange); err != nil || !ingest.TakesReports(f.Relation) {
 		return err
 	}
 	if f.Row == nil {
@@ -30,7 +30,7 @@ func (a *Applier) writeEffect(f *effect) error {
 func (a *Applier) addOvertaken(ctx context.Context, e *log.Entry, applied map[log.Partition]int64) error {
 	for _, t := range e.Commits {
 		table, _ := a.o.Catalog.Current().ByTopic(t.Partition.Topic)
-		if own := applied[t.Partition]; own == 0 || own == t.Marker-t.First || !ingest.ReportsCascades(table) {
+		if own := applied[t.Partition]; own == 0 || own == t.Marker-t.First || !ingest.TakesReports(table) {
 			continue
 		}
 		codec, err := a.codecOf(table)
