@@ -32,7 +32,12 @@ type columnBuilder struct {
 	narrow gathered[int32] // the values of ints32, or the offsets of texts
 	text   gathered[byte]
 	nulls  gathered[int32] // the rows that are NULL
+
+	scratch []byte // of addStored
 }
+
+// maxScratch bounds the buffer that an idle column keeps.
+const maxScratch = 1 << 10
 
 func newColumnBuilder(mem memory.Allocator, t Type) columnBuilder {
 	c := columnBuilder{typ: t, dataType: ArrowType(t)}
@@ -86,11 +91,14 @@ func (c *columnBuilder) add(row int, v *Value) {
 
 // addStored appends a value that Arrow holds as text.
 func (c *columnBuilder) addStored(v *Value) {
-	if v.kind == KindNumeric { // without a descriptor's indirect call, buf stays on the stack
-		var buf [64]byte
-		c.addText(borrow(v.AppendNumeric(buf[:0])))
+	if v.kind == KindNumeric { // It needs no descriptor.
+		c.scratch = v.AppendNumeric(c.scratch[:0])
 	} else {
-		c.addText(borrow(storedFormat.AppendText(make([]byte, 0, 64), c.typ, *v)))
+		c.scratch = storedFormat.AppendText(c.scratch[:0], c.typ, *v)
+	}
+	c.addText(borrow(c.scratch))
+	if cap(c.scratch) > maxScratch {
+		c.scratch = nil
 	}
 }
 

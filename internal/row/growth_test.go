@@ -47,7 +47,7 @@ func randomJSON(r *rand.Rand, depth int) string {
 	var parts []string
 	switch kind := r.IntN(4); {
 	case depth == 0 || kind == 0:
-		return []string{"null", "true", "-1.50e1", `"\u0041\n"`, "7"}[r.IntN(5)]
+		return []string{"null", "true", "-1.50e1", `"\u0041\n"`, "7", "-0", "-0.00", "-0.10", "0.50", "-12.300", `"é/\/"`, `"é"`}[r.IntN(12)]
 	case kind == 1:
 		for range r.IntN(4) {
 			parts = append(parts, randomJSON(r, depth-1))
@@ -73,10 +73,12 @@ func printTree(n *jsonNode) string {
 		return "[" + strings.Join(parts, ", ") + "]"
 	case '{':
 		return "{" + strings.Join(parts, ", ") + "}"
+	case 's':
+		return string(AppendJSONString(nil, n.text))
+	case '0':
+		return string(n.num.AppendNumeric(nil))
 	}
-	var t jsonbText
-	t.scalar(n)
-	return string(t.b)
+	return n.text
 }
 
 func TestNormalJSONBEqualsItsTree(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -30,7 +31,7 @@ type jsonParser struct {
 	depth int
 	// keep is set when values are wanted; else the text is only checked.
 	keep bool
-	// out takes the values, if it is set; arrays and objects are then returned empty.
+	// out takes the values, if it is set. The nodes then have no meaning.
 	out    *jsonbText
 	growth *Growth
 }
@@ -63,9 +64,8 @@ func (p *jsonParser) unexpected() error {
 }
 
 // parse reads the whole text as one value.
-func (p *jsonParser) parse() (jsonNode, error) {
-	n, err := p.value()
-	if err != nil {
+func (p *jsonParser) parse() (n jsonNode, _ error) {
+	if err := p.value(&n); err != nil {
 		return n, err
 	}
 	p.space()
@@ -75,27 +75,34 @@ func (p *jsonParser) parse() (jsonNode, error) {
 	return n, nil
 }
 
-func (p *jsonParser) value() (jsonNode, error) {
+// value reads a value. It writes it to p.out if that is set, and otherwise to n, which is zero.
+func (p *jsonParser) value(n *jsonNode) (err error) {
 	p.space()
 	if p.i >= len(p.s) {
-		return jsonNode{}, p.unexpected()
+		return p.unexpected()
 	}
 	switch c := p.s[p.i]; {
 	case c == '"':
-		s, err := p.str()
-		return jsonNode{kind: 's', text: s}, err
+		from := p.i
+		n.kind = 's'
+		n.text, err = p.str()
+		p.out.writeString(n.text, p.s[from:p.i])
+		return err
 	case c == '{' || c == '[':
 		p.depth++
 		if p.depth > maxJSONDepth {
-			return jsonNode{}, errs.SQL(codes.StatementTooComplex, "stack depth limit exceeded").WithHint("JSON may be nested %d deep.", maxJSONDepth)
+			return errs.SQL(codes.StatementTooComplex, "stack depth limit exceeded").WithHint("JSON may be nested %d deep.", maxJSONDepth)
 		}
-		defer func() { p.depth-- }()
+		n.kind = c
 		if c == '{' {
-			return p.object()
+			err = p.object(n)
+		} else {
+			err = p.array(n)
 		}
-		return p.array()
+		p.depth--
+		return err
 	case c == '-' || isDigit(c):
-		return p.number()
+		return p.number(n)
 	}
 	for _, w := range [...]string{"true", "false", "null"} {
 		end := p.i + len(w)
@@ -103,86 +110,90 @@ func (p *jsonParser) value() (jsonNode, error) {
 			continue
 		}
 		if isWholeWord := end == len(p.s) || !isAlnum(p.s[end]); isWholeWord {
-			p.i = end
-			return jsonNode{kind: w[0], text: w}, nil
+			p.i, n.kind, n.text = end, w[0], w
+			p.out.write(w)
+			return nil
 		}
 	}
-	return jsonNode{}, p.unexpected()
+	return p.unexpected()
 }
+
+// member reads a value within the array or object n, and adds it to n if a tree is wanted.
+func (p *jsonParser) member(n *jsonNode) error {
+	if !p.isBuilding() {
+		return p.value(n) // Nothing reads n.
+	}
+	n.items = append(n.items, jsonNode{})
+	return p.value(&n.items[len(n.items)-1])
+}
+
+func (p *jsonParser) isBuilding() bool { return p.keep && p.out == nil }
 
 // maxJSONDepth bounds json and jsonb values in SQL; PostgreSQL's own stack ends at about 6,000.
 const maxJSONDepth = 100 * limit.JSONDepth
 
-func (p *jsonParser) array() (jsonNode, error) {
-	n := jsonNode{kind: '['}
+func (p *jsonParser) array(n *jsonNode) error {
 	p.i++
 	p.out.write("[")
 	p.space()
 	if p.i < len(p.s) && p.s[p.i] == ']' {
 		p.i++
 		p.out.write("]")
-		return n, nil
+		return nil
 	}
 	for {
-		item, err := p.value()
-		if err != nil {
-			return n, err
-		}
-		if p.out != nil {
-			p.out.scalar(&item)
-		} else if p.keep {
-			n.items = append(n.items, item)
+		if err := p.member(n); err != nil {
+			return err
 		}
 		p.space()
 		if p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != ']' {
-			return n, p.unexpected()
+			return p.unexpected()
 		}
 		p.i++
 		if p.s[p.i-1] == ']' {
 			p.out.write("]")
-			return n, nil
+			return nil
 		}
 		p.out.write(", ")
 	}
 }
 
-func (p *jsonParser) object() (jsonNode, error) {
-	n := jsonNode{kind: '{'}
+func (p *jsonParser) object(n *jsonNode) error {
 	p.i++
 	p.out.write("{")
 	p.space()
 	if p.i < len(p.s) && p.s[p.i] == '}' {
 		p.i++
 		p.out.write("}")
-		return n, nil
+		return nil
 	}
 	for members := 1; ; members++ {
 		p.space()
 		if p.i >= len(p.s) || p.s[p.i] != '"' {
-			return n, p.unexpected()
+			return p.unexpected()
 		}
+		from := p.i
 		key, err := p.str()
 		if err != nil {
-			return n, err
+			return err
 		}
+		start := p.out.beginMember(key, p.s[from:p.i])
 		p.space()
 		if p.i >= len(p.s) || p.s[p.i] != ':' {
-			return n, p.unexpected()
+			return p.unexpected()
 		}
 		p.i++
-		start := p.out.beginMember(key)
-		item, err := p.value()
-		if err != nil {
-			return n, err
+		if err := p.member(n); err != nil {
+			return err
 		}
 		if p.out != nil {
-			p.out.endMember(key, start, &item)
+			p.out.endMember(key, start)
 		} else if p.keep {
-			n.keys, n.items = append(n.keys, key), append(n.items, item)
+			n.keys = append(n.keys, key)
 		}
 		p.space()
 		if p.i >= len(p.s) || p.s[p.i] != ',' && p.s[p.i] != '}' {
-			return n, p.unexpected()
+			return p.unexpected()
 		}
 		p.i++
 		if p.s[p.i-1] == '}' {
@@ -190,7 +201,7 @@ func (p *jsonParser) object() (jsonNode, error) {
 			if p.out != nil {
 				p.out.endObject(members)
 			}
-			return n, nil
+			return nil
 		}
 		p.out.write(", ")
 	}
@@ -217,7 +228,7 @@ func (n *jsonNode) sortKeys() {
 	n.keys, n.items = keys, items
 }
 
-func (p *jsonParser) number() (jsonNode, error) {
+func (p *jsonParser) number(n *jsonNode) (err error) {
 	start := p.i
 	digits := func() bool {
 		from := p.i
@@ -239,7 +250,8 @@ func (p *jsonParser) number() (jsonNode, error) {
 		p.i++
 		ok = digits()
 	}
-	if ok && p.i < len(p.s) && p.s[p.i]|0x20 == 'e' {
+	hasExponent := ok && p.i < len(p.s) && p.s[p.i]|0x20 == 'e'
+	if hasExponent {
 		p.i++
 		if p.i < len(p.s) && (p.s[p.i] == '+' || p.s[p.i] == '-') {
 			p.i++
@@ -249,16 +261,19 @@ func (p *jsonParser) number() (jsonNode, error) {
 	hasTrailingJunk := p.i < len(p.s) && (isAlnum(p.s[p.i]) || p.s[p.i] == '_')
 	if !ok || hasTrailingJunk {
 		p.i = start
-		return jsonNode{}, p.unexpected()
+		return p.unexpected()
 	}
-	n := jsonNode{kind: '0', text: p.s[start:p.i]}
-	if p.keep {
-		var err error
-		if n.num, err = p.growth.parseNumeric(n.text); err != nil {
-			return n, err
-		}
+	n.kind, n.text = '0', p.s[start:p.i]
+	// A numeric prints such a number as it is written. It has no negative zero.
+	if isNormal := !hasExponent && len(n.text) < maxScale && !strings.HasPrefix(n.text, "-0"); !p.keep || isNormal && p.out != nil {
+		p.out.write(n.text)
+		return nil
 	}
-	return n, nil
+	n.num, err = p.growth.parseNumeric(n.text)
+	if err == nil && p.out != nil {
+		p.out.b = n.num.AppendNumeric(p.out.b)
+	}
+	return err
 }
 
 // str reads a string; the text without quotes and escapes is given when p.keep is set.

@@ -3,6 +3,7 @@ package row
 import (
 	"cmp"
 	"slices"
+	"sync"
 )
 
 // NormalizeJSONB returns s as jsonb prints it: keys sorted by length and bytes, the last of equal keys, one blank after
@@ -10,15 +11,23 @@ import (
 func NormalizeJSONB(s string) (string, error) { return normalizeJSONB(s, nil) }
 
 func normalizeJSONB(s string, g *Growth) (string, error) {
-	out := jsonbText{b: make([]byte, 0, len(s)+len(s)/4)}
-	p := jsonParser{s: s, keep: true, out: &out, growth: g.orOwn(len(s))}
-	n, err := p.parse()
-	if err != nil {
+	out := jsonbTexts.Get().(*jsonbText)
+	out.b, out.members = slices.Grow(out.b[:0], len(s)+len(s)/4), out.members[:0]
+	p := jsonParser{s: s, keep: true, out: out, growth: g.orOwn(len(s))}
+	if _, err := p.parse(); err != nil {
 		return "", err
 	}
-	out.scalar(&n)
-	return string(out.b), nil
+	text := string(out.b)
+	if cap(out.b) <= maxPooledJSONB {
+		jsonbTexts.Put(out)
+	}
+	return text, nil
 }
+
+// jsonbTexts keeps buffers of up to maxPooledJSONB bytes, whose growth would take longer than reading a small value.
+var jsonbTexts = sync.Pool{New: func() any { return new(jsonbText) }}
+
+const maxPooledJSONB = 64 << 10
 
 // jsonbText writes jsonb's normal form while a jsonParser reads. A tree of the values would take up to 64 times their text. A nil one writes nothing.
 type jsonbText struct {
@@ -43,30 +52,27 @@ func (t *jsonbText) write(s string) {
 	}
 }
 
-// scalar writes a value, unless it is an array or an object: those are written while they are read.
-func (t *jsonbText) scalar(n *jsonNode) {
-	switch n.kind {
-	case 's':
-		t.b = AppendJSONString(t.b, n.text)
-	case '0':
-		t.b = n.num.AppendNumeric(t.b)
-	default:
-		t.b = append(t.b, n.text...)
+// writeString writes a string, which the input spells as quoted.
+func (t *jsonbText) writeString(s, quoted string) {
+	if hasEscapes := len(quoted) != len(s)+2; !hasEscapes {
+		t.write(quoted)
+	} else if t != nil {
+		t.b = AppendJSONString(t.b, s)
 	}
 }
 
 // beginMember writes a key, and returns where it starts.
-func (t *jsonbText) beginMember(key string) (start int) {
+func (t *jsonbText) beginMember(key, quoted string) (start int) {
 	if t == nil {
 		return 0
 	}
 	start = len(t.b)
-	t.b = append(AppendJSONString(t.b, key), ": "...)
+	t.writeString(key, quoted)
+	t.b = append(t.b, ": "...)
 	return start
 }
 
-func (t *jsonbText) endMember(key string, start int, value *jsonNode) {
-	t.scalar(value)
+func (t *jsonbText) endMember(key string, start int) {
 	t.members = append(t.members, jsonbMember{key, start, len(t.b)})
 }
 
@@ -92,5 +98,6 @@ func (t *jsonbText) endObject(n int) {
 			t.b = append(t.b, t.scratch[m.start-start:m.end-start]...)
 		}
 	}
+	clear(members) // The pool must not keep the input alive.
 	t.write("}")
 }

@@ -242,7 +242,6 @@ func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error)
 		return row.Null, 0, err
 	}
 	d.i++
-	var elems []row.Value
 	inner = -1
 	d.space()
 	if d.i < len(d.b) && d.b[d.i] == ']' {
@@ -253,6 +252,7 @@ func (d *Decoder) array(c *column, dims int) (v row.Value, inner int, err error)
 		}
 		return row.NewList(nil), inner, nil
 	}
+	elems := make([]row.Value, 0, 4)
 	for {
 		d.space()
 		var x row.Value
