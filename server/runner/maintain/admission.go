@@ -94,7 +94,10 @@ func (s *scheduler) countRows(next schedule.Step[*task]) (rows int64) {
 // noteDuration records how long a step of the task has taken for the given number of input rows.
 func (k *task) noteDuration(took time.Duration, rows int64) {
 	if rows >= mediumRows {
-		k.rowTime = max(took/time.Duration(rows), 1)
+		// The first view to take some ticks also prepares their rows for the others. If it ranked last for that, it would fall behind them and
+		// have to prepare each later step again. So the shorter of two steps counts.
+		each := max(took/time.Duration(rows), 1)
+		k.rowTime, k.lastRowTime = min(each, cmp.Or(k.lastRowTime, k.rowTime, each)), each
 	}
 	k.wasSlow = took > 2*quickTimeSlice
 	k.longSteps++

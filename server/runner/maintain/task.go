@@ -60,8 +60,9 @@ type task struct {
 	// wasSlow is set if the last step took too long to count as quick. longSteps counts the latest steps in a row that outlasted slowTimeSlice.
 	wasSlow   bool
 	longSteps int
-	// rowTime is how long the last step with many input rows took for each of them, or 0 if there was no such step.
-	rowTime time.Duration
+	// lastRowTime is how long the last step with many input rows took for each of them, or 0 if there was no such step. rowTime is the
+	// estimate for the next.
+	rowTime, lastRowTime time.Duration
 	// origin is the table or stream from which the largest input of the latest step comes, directly or through other views.
 	origin delta.RelationID
 	// lastStepTimes has the durations of the last two steps that wrote rows and ended at a shared cut, where all members of a cluster end a
