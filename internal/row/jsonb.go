@@ -65,7 +65,7 @@ func (p *jsonParser) unexpected() error {
 
 // parse reads the whole text as one value.
 func (p *jsonParser) parse() (n jsonNode, _ error) {
-	if err := p.value(&n); err != nil {
+	if err := p.readValue(&n); err != nil {
 		return n, err
 	}
 	p.space()
@@ -75,8 +75,8 @@ func (p *jsonParser) parse() (n jsonNode, _ error) {
 	return n, nil
 }
 
-// value reads a value. It writes it to p.out if that is set, and otherwise to n, which is zero.
-func (p *jsonParser) value(n *jsonNode) (err error) {
+// readValue reads a value. It writes it to p.out if that is set, and otherwise to n, which is zero.
+func (p *jsonParser) readValue(n *jsonNode) (err error) {
 	p.space()
 	if p.i >= len(p.s) {
 		return p.unexpected()
@@ -121,10 +121,10 @@ func (p *jsonParser) value(n *jsonNode) (err error) {
 // member reads a value within the array or object n, and adds it to n if a tree is wanted.
 func (p *jsonParser) member(n *jsonNode) error {
 	if !p.isBuilding() {
-		return p.value(n) // Nothing reads n.
+		return p.readValue(n) // Nothing reads n.
 	}
 	n.items = append(n.items, jsonNode{})
-	return p.value(&n.items[len(n.items)-1])
+	return p.readValue(&n.items[len(n.items)-1])
 }
 
 func (p *jsonParser) isBuilding() bool { return p.keep && p.out == nil }
