@@ -35,6 +35,9 @@ func (n *Node) onDefinitionChanged(before, after *catalog.Relation) {
 		n.disk.removeBallast() // The session of a DROP does this only on the node that writes.
 		if _, owned := n.Catalog.Current().ByTopic(before.Topic); !owned && !before.Topic.IsZero() {
 			n.Log.Admit(before.Topic, nil)
+			if t := n.term(); t != nil { // A replay at the start may precede the first term.
+				t.Database.Forget(before)
+			}
 		}
 		return
 	}

@@ -43,6 +43,9 @@ func (s *Sequencer) conventionOf(topic log.TopicID) *convention {
 	return c.(*convention)
 }
 
+// Forget frees what is cached about the topic of a dropped table.
+func (s *Sequencer) Forget(topic log.TopicID) { s.conventions.Delete(topic) }
+
 // Followed returns a definition that differs from a relation's only in the options by which SQL keys and partitions its records.
 func (s *Sequencer) Followed(rel *catalog.Relation) *catalog.Relation {
 	if rel.Kind != catalog.Table || rel.Partitioner != "" || rel.Topic.IsZero() {
