@@ -35,16 +35,25 @@ func fencedError(id string) error {
 		WithHint("Only one node can be the writer of a database: stop one of the two. Another database on this cluster needs a name of its own: --brokers-name.")
 }
 
+// unexplainedAttempts is how often begin asks again after UNKNOWN_SERVER_ERROR.
+const unexplainedAttempts = 5
+
 // begin takes the transactional id, which fences its last holder and ends that holder's open transaction. Afterwards everything that the
 // holder committed can be read. A repeated call succeeds only if nobody has taken the id since. Errors: errEpoch, Denied, Unavailable.
 func (p *producer) begin(ctx context.Context) error {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &p.id, int32(transactionTimeout.Milliseconds())
 	req.ProducerID, req.ProducerEpoch = p.who.ID, p.who.Epoch
+	attempts := 0
 	err := p.cluster.retry(ctx, func() error {
 		resp, err := req.RequestWith(ctx, p.cluster.client)
 		if err != nil {
 			return err
+		}
+		// Kafka may answer so while the last holder is ending a transaction.
+		if resp.ErrorCode == kerr.UnknownServerError.Code && attempts < unexplainedAttempts {
+			attempts++
+			return kerr.ConcurrentTransactions
 		}
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 			return err
