@@ -59,11 +59,20 @@ func (c *conn) read(most limit.Bytes) (tag byte, body []byte, err error) {
 			return 0, nil, err
 		}
 	}
-	isOversized := cap(c.body) > 1<<20 && n < 1<<16 // A small message frees the buffer of an earlier large one.
-	if int64(cap(c.body)) < n || isOversized {
+	if int64(cap(c.body)) < n {
 		c.body = make([]byte, max(n, 512))
 	}
 	c.body = c.body[:n]
 	_, err = io.ReadFull(c.in, c.body)
 	return head[0], c.body, err
+}
+
+// maxIdleBody bounds the buffer of messages that a connection keeps between its queries, which no memory budget counts.
+const maxIdleBody = 128 << 10
+
+// freeMessages drops a large buffer, and the decoded messages that point into it.
+func (c *conn) freeMessages() {
+	if cap(c.body) > maxIdleBody {
+		c.body, c.messages = nil, messages{}
+	}
 }

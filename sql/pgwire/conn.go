@@ -122,6 +122,9 @@ func (c *conn) run(ctx context.Context) {
 		if err != nil {
 			return
 		}
+		if c.idle.readyForQuery {
+			c.freeMessages()
+		}
 		if len(c.out) > flushAt {
 			if err := c.flush(); err != nil {
 				return
