@@ -2,6 +2,7 @@ package txn
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/miracledb/miracledb/internal/errs"
 	"github.com/miracledb/miracledb/internal/limit"
@@ -22,6 +23,27 @@ const (
 	SlowRows  = 8192
 	SlowBytes = 4 << 20
 )
+
+// A commit takes about commitFactor times the size of its changes, for their records, decoded rows and journal entry. One that has spilled
+// works on about spilledAtOnce of them at a time. One that takes less than smallCommit never waits for memory.
+const commitFactor, spilledAtOnce, smallCommit = 6, 3 * limit.MiB, limit.MiB
+
+// reserveCommit waits until the memory for the commit is free, in the order of arrival. No commit reserves more than half of Options.Memory,
+// so none stops all others. A commit that frees space does not wait, because the others may be waiting for that space.
+func (tx *Tx) reserveCommit(ctx context.Context) (release func(), _ error) {
+	s, size := tx.seq, limit.Bytes(tx.changes.TotalSize())
+	if tx.Large() {
+		size = min(size, spilledAtOnce)
+	}
+	need := min(commitFactor*size, s.o.Memory.Limit()/2)
+	if need < smallCommit || tx.freesSpace {
+		return func() {}, nil
+	}
+	if s.commitMemory.Acquire(ctx, int64(need)) != nil {
+		return nil, context.Cause(ctx)
+	}
+	return func() { s.commitMemory.Release(int64(need)) }, nil
+}
 
 // limitLocks moves the row locks from the lock table to the write buffer, once they are many.
 func (tx *Tx) limitLocks() error {

@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/miracledb/miracledb/internal/delta"
 	"github.com/miracledb/miracledb/internal/limit"
 	"github.com/miracledb/miracledb/internal/spill"
@@ -89,7 +91,10 @@ type Sequencer struct {
 	producedIsBehind atomic.Bool
 	// conventions has the *convention of each table's topic.
 	conventions sync.Map
-	mu          struct {
+	// commitMemory counts the bytes that running commits have reserved: see reserveCommit.
+	commitMemory *semaphore.Weighted
+
+	mu struct {
 		sync.Mutex
 		locks            lockTable
 		pending          resourceMap[*pendingRow]             // rows appended and not yet applied
@@ -129,7 +134,7 @@ func New(o Options) *Sequencer {
 	if o.AwaitTable == nil {
 		o.AwaitTable = func(context.Context, delta.RelationID) error { return nil }
 	}
-	s := &Sequencer{o: o}
+	s := &Sequencer{o: o, commitMemory: semaphore.NewWeighted(int64(o.Memory.Limit()))}
 	s.mu.unindexed = map[delta.RelationID][]unindexedRows{}
 	s.mu.backlog.uncached = map[delta.RelationID]log.Position{}
 	s.mu.lastWrite = map[delta.RelationID]log.Position{}

@@ -208,6 +208,12 @@ func (tx *Tx) Commit(ctx context.Context, now time.Time) (log.Position, error) {
 		tx.Rollback()
 		return log.Position{}, err
 	}
+	release, err := tx.reserveCommit(ctx)
+	if err != nil {
+		tx.Rollback()
+		return log.Position{}, err
+	}
+	defer release()
 	// A commit with DDL blocks the creation of topics, to keep its new names free (names.go). The block ends at the latest with the outcome.
 	if len(tx.catalogRecords) > 0 {
 		defer tx.AfterOutcome(tx.names.release)

@@ -65,6 +65,9 @@ func (b *Buffer) Count() int { return b.count }
 // Size returns the approximate number of bytes that the records in memory take once they are decoded.
 func (b *Buffer) Size() int64 { return b.size - b.spilledSize }
 
+// TotalSize is Size with the records on disk.
+func (b *Buffer) TotalSize() int64 { return b.size }
+
 // Memory returns Size plus the memory of the B-trees that sort the changes for index scans.
 func (b *Buffer) Memory() limit.Bytes { return limit.Bytes(b.Size() + b.orders.bytes()) }
 
