@@ -125,3 +125,15 @@ func Fingerprint(sql string) string {
 		b = append(b, sql[t.start:t.end]...)
 	}
 }
+
+// tokenBytes and textFactor estimate the trees of a text: for each token, and for each byte.
+const tokenBytes, textFactor = 220, 4
+
+// EstimateMemory returns about how much memory it takes to parse a text and bind its statements.
+func EstimateMemory(sql string) limit.Bytes {
+	size := textFactor * limit.Bytes(len(sql))
+	for z := (scanner{s: sql}); z.next().kind != end; {
+		size += tokenBytes
+	}
+	return size
+}

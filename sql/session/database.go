@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/miracledb/miracledb/internal/clock"
 	"github.com/miracledb/miracledb/internal/delta"
@@ -128,6 +129,8 @@ type Database struct {
 	columnStarts sync.Map
 	// seenKeys has the seenKeys of each table by its id.
 	seenKeys sync.Map
+	// parseMemory counts the bytes that are reserved for parsing long texts.
+	parseMemory *semaphore.Weighted
 
 	o           Options
 	plans       *planCache
@@ -167,7 +170,8 @@ func New(o Options) *Database {
 		o.Clock = clock.System{}
 	}
 	writes := write.New(write.Options{Catalog: o.Catalog, Sequencer: o.Sequencer, Tables: o.Tables, MaxTransaction: o.MaxTransaction})
-	d := &Database{o: o, plans: newPlanCache(o.Memory.Limit()), writes: writes, started: o.Clock.Now()}
+	d := &Database{o: o, plans: newPlanCache(o.Memory.Limit()), writes: writes, started: o.Clock.Now(),
+		parseMemory: semaphore.NewWeighted(int64(o.Memory.Limit()))}
 	d.stores = route.New(route.Options{
 		Log:          o.Log,
 		Catalog:      o.Catalog,
@@ -257,4 +261,11 @@ func (d *Database) Activities() []pgcatalog.Activity {
 		list = append(list, a)
 	}
 	return list
+}
+
+// Forget frees what is cached about a dropped table or stream.
+func (d *Database) Forget(rel *catalog.Relation) {
+	d.o.Sequencer.Forget(rel.Topic)
+	d.columnStarts.Delete(rel.Topic)
+	d.seenKeys.Delete(rel.ID)
 }

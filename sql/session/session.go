@@ -103,7 +103,7 @@ func (s *Session) Key() (int32, uint32) { return s.pid, s.secret }
 
 // Parse splits a text into its statements.
 func (s *Session) Parse(text string) ([]sql.Statement, error) {
-	list, err := s.db.shapes.Parse(text)
+	list, err := s.db.parse(text)
 	if err != nil {
 		s.db.o.Meter.Failed(err)
 		return nil, err
