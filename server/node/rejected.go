@@ -29,7 +29,7 @@ type unapplied struct {
 	change string
 	// lacking is a column for which the newest change event has no field, or "".
 	lacking string
-	// lost is a column whose field the change events have had, and then lacked, or "".
+	// lost is a column whose field the change events have had, lacked and had again, or "".
 	lost     string
 	searched int // the number of all its rejected records
 }

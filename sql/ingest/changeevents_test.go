@@ -106,9 +106,32 @@ func TestAColumnThatTheSourceDropsAndAddsAgainIsAnAlarm(t *testing.T) {
 		}
 		s.exec("ALTER TABLE " + name + " ALTER n TYPE bigint USING n + 1")
 		s.expectAlarm(name, `dropped the column \"note\" and added it again`)
-		s.exec("ALTER TABLE "+name+" DROP note", "ALTER TABLE "+name+" ADD note text")
+		s.exec("ALTER TABLE " + name + " RENAME note TO remark")
+		s.send(updated(name, 1, `"n":5,"remark":null`))
+		s.expectAlarm(name, `dropped the column \"remark\" and added it again`)
+		s.exec("ALTER TABLE " + name + " DROP remark, ADD remark text")
+		s.send(updated(name, 1, `"n":6,"remark":null`))
 		s.expectAlarm(name, "")
 	}
+}
+
+func TestRepeatedEventsAndRenamesLoseNoColumn(t *testing.T) {
+	s := start(t)
+	s.exec("CREATE TABLE t (id int PRIMARY KEY, n int, added int)")
+	send := func(changedAt int, fields string) {
+		s.send(message("t", `{"id":1}`, fmt.Sprintf(`{"after":{"id":1,%s},"source":{"connector":"mysql","ts_ms":%d},"op":"u"}`, fields, changedAt)))
+	}
+	for range 2 {
+		send(1000, `"n":1`)
+		send(2000, `"n":2,"added":2`)
+	}
+	s.expectAlarm("t", "")
+	s.exec("ALTER TABLE t RENAME n TO m")
+	send(3000, `"m":3,"added":3`)
+	s.expectAlarm("t", "")
+	send(4000, `"m":4`)
+	send(5000, `"m":5,"added":null`)
+	s.expectAlarm("t", "added it again")
 }
 
 func TestColumnsThatNeedNoField(t *testing.T) {

@@ -108,8 +108,8 @@ type Decoded struct {
 	Reports []Report
 	// Keys is what the records show about the key_format of a table that has yet to settle on one.
 	Keys KeyEvidence
-	// Lacking lists, for each run of Debezium's change events that write rows, the columns for which they have no field.
-	Lacking [][]string
+	// Runs say for which columns Debezium's change events have fields.
+	Runs []EventRun
 	// provisional is set when a schema that is registered later could change what a record means.
 	provisional bool
 }

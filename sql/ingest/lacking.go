@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"encoding/binary"
 	"slices"
 	"strings"
 
@@ -17,13 +16,15 @@ import (
 var (
 	// LackingKey has the columns for which the newest change event has no field.
 	LackingKey = []byte("lacking")
-	// LostKey has those whose field has ended within a partition. Unchanged rows keep its values, also if the source adds it again.
+	// LostKey has those whose field has ended and begun again within a partition. Unchanged rows keep the values from before.
 	LostKey = []byte("lost")
 )
 
-// FilledKey has the columns for which the newest change event of a partition has a field.
-func FilledKey(partition int32) []byte {
-	return binary.BigEndian.AppendUint32([]byte("filled"), uint32(partition))
+// EventRun describes consecutive change events that write rows, and have fields for the same columns.
+type EventRun struct {
+	Lacking []string
+	// ChangedAt is the source's time of the newest, in Unix milliseconds, or 0.
+	ChangedAt int64
 }
 
 // JoinNames is the inverse of SplitNames.
@@ -39,7 +40,7 @@ func (c *Codec) noteLacking(d *Decoded, r *record.Record, isApplied bool) {
 	if c.decoder == nil {
 		return
 	}
-	unfilled, hasRow := c.decoder.values.TakeUnfilled()
+	unfilled, changedAt, hasRow := c.decoder.values.TakeUnfilled()
 	if !hasRow || !isApplied {
 		return
 	}
@@ -54,9 +55,11 @@ func (c *Codec) noteLacking(d *Decoded, r *record.Record, isApplied bool) {
 			lacking = append(lacking, column.Name)
 		}
 	}
-	if n := len(d.Lacking); n == 0 || !slices.Equal(d.Lacking[n-1], lacking) {
-		d.Lacking = append(d.Lacking, lacking)
+	if n := len(d.Runs); n == 0 || !slices.Equal(d.Runs[n-1].Lacking, lacking) {
+		d.Runs = append(d.Runs, EventRun{Lacking: lacking})
 	}
+	run := &d.Runs[len(d.Runs)-1]
+	run.ChangedAt = max(run.ChangedAt, changedAt)
 }
 
 // ListFilled returns the columns of a table that need a field, apart from some.

@@ -3,6 +3,7 @@ package mapping
 import (
 	"encoding/base64"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/miracledb/miracledb/internal/row"
@@ -73,10 +74,12 @@ func (m *Mapper) TakeIsChange() bool {
 }
 
 // TakeUnfilled returns the columns for which Debezium's last new row has no field, not even a null one. hasRow is false if no record since its
-// last call had such a row. It leaves out the columns of the key and those from metadata. The next record overwrites the list.
-func (m *Mapper) TakeUnfilled() (columns []int, hasRow bool) {
-	hasRow, m.hasImage = m.hasImage, false
-	return m.unfilled, hasRow
+// last call had such a row. It leaves out the columns of the key and those from metadata. The next record overwrites the list. changedAt is
+// the source's time of that change in Unix milliseconds, or 0 if the record lacks it.
+func (m *Mapper) TakeUnfilled() (columns []int, changedAt int64, hasRow bool) {
+	hasRow, changedAt = m.hasImage, m.changedAt
+	m.hasImage, m.changedAt = false, 0
+	return m.unfilled, changedAt, hasRow
 }
 
 func (m *Mapper) noteUnfilled(image *matched) {
@@ -102,17 +105,22 @@ func (m *Mapper) noteUnfilled(image *matched) {
 // isBareTruncate reports whether a record is a truncate event without its null row images, which Protobuf and some converters leave out.
 func (m *Mapper) isBareTruncate(s *matched) bool {
 	isStored := m.envelope != "debezium" && (m.storesEnvelope(s) || m.hasColumn("op"))
-	return m.replica && text(s.get(markOp)) == "t" && !isStored && m.connector(s) != ""
+	if !m.replica || text(s.get(markOp)) != "t" || isStored {
+		return false
+	}
+	connector, _ := m.readSource(s)
+	return connector != ""
 }
 
-// connector returns the name of the connector that has written an envelope, or "".
-func (m *Mapper) connector(envelope *matched) string {
+// readSource returns the name of the connector that has written an envelope, and the time of its change. Each is zero if it is missing.
+func (m *Mapper) readSource(envelope *matched) (connector string, changedAt int64) {
 	if source := envelope.get(markSource); source.kind == kindRecord {
-		if f, err := m.pick(source, "connector"); err == nil {
-			return text(&f[0])
+		if f, err := m.pick(source, "connector", "ts_ms"); err == nil {
+			changedAt, _ = strconv.ParseInt(numberText(&f[1]), 10, 64)
+			return text(&f[0]), changedAt
 		}
 	}
-	return ""
+	return "", 0
 }
 
 // storesEnvelope reports whether the relation's columns describe a change event itself, and not the row inside it.
@@ -165,7 +173,8 @@ func (m *Mapper) change(op string, envelope *matched) (Record, error) {
 		return Record{}, errNoKey
 	}
 	// A publication writes values as a table's own topic has them.
-	m.conventions = envelope.get(markSource).shape != nil || m.connector(envelope) != "miracledb"
+	connector, changedAt := m.readSource(envelope)
+	m.conventions, m.changedAt = envelope.get(markSource).shape != nil || connector != "miracledb", changedAt
 	before, after, s := envelope.get(markBefore), envelope.get(markAfter), &m.inner
 	isBeforeStored := op == "d" && stream && m.hasColumn("op")
 	if m.Strict && (!envelope.get(markUpdate).isNull() || !before.isNull() && !isBeforeStored && (m.matchImage(before, s) != nil || m.exceedsKey(s))) {

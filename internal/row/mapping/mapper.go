@@ -33,7 +33,7 @@ type Mapper struct {
 	// Lenient reads a field that does not fit its column as NULL.
 	Lenient bool
 	// Strict fails with ErrUnknownField for a field, of the row or of a composite value, that has a value and fills no wanted column.
-	// It fails with ErrRounded for a value that is more precise than its column is declared to be.
+	// It fails with ErrRounded for a value of which its column keeps only a part.
 	Strict bool
 	// Unwanted, unless it is nil, says for each column that its value does not matter, so that no field fails to fit it.
 	Unwanted []bool
@@ -66,6 +66,7 @@ type Mapper struct {
 	isChange     bool // see TakeIsChange
 	hasImage     bool // see TakeUnfilled
 	unfilled     []int
+	changedAt    int64
 	depth        int
 	budget       int // of Avro values
 	growth       row.Growth

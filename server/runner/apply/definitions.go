@@ -64,7 +64,7 @@ func (a *Applier) redefine(before, after *catalog.Relation) error {
 		delete(a.sqlReaders, before.ID)
 	}
 	if a.batch != nil && after != nil && after.Kind == catalog.Table && (before != nil || after.Replaces != 0) {
-		if err := a.forgetColumns(after); err != nil {
+		if err := a.forgetColumns(before, after); err != nil {
 			return err
 		}
 	}

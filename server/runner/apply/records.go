@@ -257,7 +257,7 @@ func (a *Applier) applyTableBatch(rel *catalog.Relation, b log.PartitionBatch, d
 	if err := a.removeRetried(rel, d.Retried); err != nil {
 		return err
 	}
-	if err := a.storeLacking(snap, rel, b.Partition.Index, d.Lacking); err != nil {
+	if err := a.storeLacking(snap, rel, b.Partition.Index, d.Runs); err != nil {
 		return err
 	}
 	if d.Truncates(snap, rel) {
