@@ -5,7 +5,6 @@ import (
 	"math"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -22,26 +21,10 @@ func (m *Mapper) format() row.Format {
 // nothing but digits beyond the type's precision.
 func (m *Mapper) convert(c *column, d *datum) (row.Value, error) {
 	v, err := m.convertRounding(c, d)
-	if err == nil && m.Strict && !v.IsNull() && m.isRounded(c, d, v) {
+	if err == nil && m.Strict && m.isRounded(c, d, v) {
 		return row.Null, ErrRounded
 	}
 	return v, err
-}
-
-// isRounded reports whether v, the value of a datum, lacks digits because of its column's modifier, or lacks a time of day as a date.
-func (m *Mapper) isRounded(c *column, d *datum, v row.Value) bool {
-	finer := *c
-	switch {
-	case c.kind == row.KindDate && d.kind != kindNumber:
-		finer.typ, finer.kind = row.T(row.Timestamp), row.KindTimestamp
-		exact, err := m.convertRounding(&finer, d)
-		return err == nil && exact.IsInf() == 0 && exact.Int()%(24*time.Hour).Microseconds() != 0
-	case c.typ.Mod == 0 || c.kind != row.KindNumeric && !isTemporal(c.kind):
-		return false
-	}
-	finer.typ = c.typ.WithoutMod()
-	exact, err := m.convertRounding(&finer, d)
-	return err == nil && row.Compare(exact, v) != 0
 }
 
 func (m *Mapper) convertRounding(c *column, d *datum) (row.Value, error) {

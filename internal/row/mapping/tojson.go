@@ -18,19 +18,27 @@ func (m *Mapper) toJSON(c *column, d *datum) (row.Value, error) {
 	holdsJSON := isDeclaredJSON || m.conventional(d)
 	if c.jsonStrings == "parse" || c.jsonStrings == "" && holdsJSON {
 		if s := text(d); s != "" {
-			if v, err := m.format().ParseText(c.typ, s); err == nil || errs.Is(err, errs.Limit) {
+			if v, err := m.parseJSON(c, s); err == nil || err == ErrRounded || errs.Is(err, errs.Limit) {
 				return v, err
 			}
 		}
 	}
 	if d.format == formatJSON && d.shape == nil {
-		return m.format().ParseText(c.typ, view(d.raw))
+		return m.parseJSON(c, view(d.raw))
 	}
 	from := len(m.arena)
 	if err := m.appendJSON(c, d); err != nil {
 		return row.Null, err
 	}
-	return m.format().ParseText(c.typ, view(m.arena[from:]))
+	return m.parseJSON(c, view(m.arena[from:]))
+}
+
+func (m *Mapper) parseJSON(c *column, s string) (row.Value, error) {
+	v, err := m.format().ParseText(c.typ, s)
+	if err == nil && m.Strict && c.typ.OID == row.JSONB && repeatsKey(s) {
+		return row.Null, ErrRounded
+	}
+	return v, err
 }
 
 // appendJSON appends a datum to the arena.

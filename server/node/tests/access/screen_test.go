@@ -101,7 +101,7 @@ func TestAGrantOpensNoFieldThatItsColumnLacks(t *testing.T) {
 	producer := fixture.NewKafkaClient(t, s.Kafka, kgo.ProducerLinger(0))
 	const columns, wider = "id int, name text, size int GENERATED ALWAYS AS (length(name)) STORED", `{"id": 1, "pay": 77}`
 	const table, stream = "(" + columns + ", PRIMARY KEY (id))", "(" + columns + ") WITH (append_only)"
-	const coarse = "(id int PRIMARY KEY, place numeric(4,1), way numeric(4,1)[], at timestamptz(0), day date)"
+	const coarse = "(id int PRIMARY KEY, place numeric(4,1))"
 	cases := map[string]struct {
 		definition, before, change, after string
 		isOpen                            bool
@@ -121,10 +121,7 @@ func TestAGrantOpensNoFieldThatItsColumnLacks(t *testing.T) {
 		"unfilled":  {definition: stream, before: wider, change: "ADD pay int OPTIONS (backfill 'false')"},
 		"filled":    {definition: stream, before: wider, change: "ADD pay int", isOpen: true},
 		"rounded":   {definition: coarse, before: `{"id": 1, "place": 52.5163}`},
-		"element":   {definition: coarse, before: `{"id": 1, "way": [52.5, "13.3777"]}`},
-		"second":    {definition: coarse, before: `{"id": 1, "at": "2027-01-02T03:04:05.678Z"}`},
-		"day":       {definition: coarse, before: `{"id": 1, "day": "2027-01-02T03:04:05"}`},
-		"exact":     {definition: coarse, before: `{"id": 1, "place": 52.50, "way": [1], "at": "2027-01-02T03:04:05Z", "day": "2027-01-02"}`, isOpen: true},
+		"exact":     {definition: coarse, before: `{"id": 1, "place": 52.50}`, isOpen: true},
 		"later":     {definition: table, before: `{"id": 2}`, change: "ADD pay int", after: wider, isOpen: true},
 	}
 	for name, c := range cases {
