@@ -39,9 +39,21 @@ func (b *Batch) Vector(i int) *wire.Vector { return &b.vectors[b.fields[i].Colum
 // appendRows appends the batch's rows, which use values. That has a NULL for each field of each row.
 func (b *Batch) appendRows(dst []row.Row, values []row.Value) ([]row.Row, error) {
 	n := len(b.fields)
-	for c := range b.fields {
-		if err := b.fill(values, c); err != nil {
+	converters := make([]convertFunc, n)
+	for c, f := range b.fields {
+		if f.Column < 0 {
+			continue
+		}
+		var err error
+		if converters[c], err = converter(f.Type, b.vectors[f.Column].Type); err != nil {
 			return dst, err
+		}
+	}
+	for from := 0; from < b.rows; from += cachedRows {
+		for c, convert := range converters {
+			if err := b.fill(values, c, convert, from, min(from+cachedRows, b.rows)); err != nil {
+				return dst, err
+			}
 		}
 	}
 	for i := range b.rows {
@@ -50,23 +62,22 @@ func (b *Batch) appendRows(dst []row.Row, values []row.Value) ([]row.Row, error)
 	return dst, nil
 }
 
-// fill writes result column c into values, which has all rows of the batch one after the other.
-func (b *Batch) fill(values []row.Value, c int) error {
-	f, stride := b.fields[c], len(b.fields)
+// cachedRows is how many rows get all their columns before the next ones, so that they stay in the processor's nearest cache.
+const cachedRows = 64
+
+// fill writes result column c of the rows [from, to) into values, which has all rows of the batch one after the other.
+func (b *Batch) fill(values []row.Value, c int, conv convertFunc, from, to int) (err error) {
+	f, stride := &b.fields[c], len(b.fields)
 	if f.Column < 0 {
 		return nil
 	}
 	v := &b.vectors[f.Column]
-	conv, err := converter(f.Type, v.Type)
-	if err != nil {
-		return err
-	}
 	var scale *wire.Vector
 	if f.Scale >= 0 {
 		scale = &b.vectors[f.Scale]
 	}
 	nulls := v.HasNulls()
-	for i, at := 0, c; i < b.rows; i, at = i+1, at+stride {
+	for i, at := from, from*stride+c; i < to; i, at = i+1, at+stride {
 		if nulls && v.Null(i) {
 			continue
 		}

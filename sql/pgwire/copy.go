@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"slices"
+	"strconv"
 
 	"github.com/jeroenrinzema/psql-wire/codes"
 
@@ -91,6 +92,9 @@ func (c *conn) copyIn(ctx context.Context, cp *sql.Copy) error {
 	}
 }
 
+// copyFlushAt is larger than flushAt, because each write to a slower client puts a thread to sleep and wakes it again.
+const copyFlushAt = 3 * flushAt
+
 // copyOut runs COPY TO STDOUT. It sends one CopyData message for each row, as PostgreSQL does and as some clients expect.
 func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
 	c.writeCopyResponse('H', cp)
@@ -110,7 +114,7 @@ func (c *conn) copyOut(ctx context.Context, r sql.Result, cp *sql.Copy) error {
 			w.row(row)
 			c.start = start
 			c.end()
-			if len(c.out) > flushAt {
+			if len(c.out) > copyFlushAt {
 				if err := c.flush(); err != nil {
 					return connectionError{err}
 				}
@@ -203,25 +207,28 @@ func (w *rowWriter) row(r row.Row) {
 		}
 		return
 	}
-	for i, v := range r {
+	out, isCSV := c.out, f.Format == "csv"
+	for i := range r {
+		v, column := &r[i], &w.cp.Columns[i]
 		if i > 0 {
-			c.out = append(c.out, f.Delimiter)
+			out = append(out, f.Delimiter)
 		}
-		if v.IsNull() {
-			c.out = append(c.out, f.Null...)
-			continue
-		}
-		if w.needsNoEscapes[i] {
-			c.out = c.format.AppendText(c.out, w.cp.Columns[i].Type, v)
-			continue
-		}
-		w.scratch = c.format.AppendText(w.scratch[:0], w.cp.Columns[i].Type, v)
-		if f.Format == "csv" {
-			name := w.cp.Columns[i].Name
-			c.out = appendCSV(c.out, w.scratch, f, f.ForceQuote["*"] || f.ForceQuote[name])
-		} else {
-			c.out = appendCopyText(c.out, w.scratch, f.Delimiter)
+		switch {
+		case v.IsNull():
+			out = append(out, f.Null...)
+		case w.needsNoEscapes[i] && v.Kind() == row.KindInt:
+			out = strconv.AppendInt(out, v.Int(), 10)
+		case w.needsNoEscapes[i]:
+			out = c.format.AppendText(out, column.Type, *v)
+		case !isCSV && (column.Type.OID == row.Text || column.Type.OID == row.VarChar) && v.Kind() == row.KindText:
+			out = appendCopyText(out, v.Str(), f.Delimiter)
+		case isCSV:
+			w.scratch = c.format.AppendText(w.scratch[:0], column.Type, *v)
+			out = appendCSV(out, w.scratch, f, f.ForceQuote["*"] || f.ForceQuote[column.Name])
+		default:
+			w.scratch = c.format.AppendText(w.scratch[:0], column.Type, *v)
+			out = appendCopyText(out, w.scratch, f.Delimiter)
 		}
 	}
-	c.out = append(c.out, '\n')
+	c.out = append(out, '\n')
 }

@@ -317,14 +317,29 @@ func parseDigits(b []byte, base, n int) (v byte, used int) {
 	return v, used
 }
 
-// appendCopyText writes a value with the text format's escapes.
-func appendCopyText(dst, b []byte, delim byte) []byte {
-	plain := 0
-	for plain < len(b) && b[plain] >= ' ' && b[plain] != '\\' && b[plain] != delim {
-		plain++
+// alwaysEscaped is 1 for the bytes that may need an escape in the text format, whatever the delimiter is.
+var alwaysEscaped = func() (is [256]byte) {
+	for c := range ' ' {
+		is[c] = 1
 	}
-	dst = append(dst, b[:plain]...)
-	for _, c := range b[plain:] {
+	is['\\'] = 1
+	return is
+}()
+
+// appendCopyText writes a value with the text format's escapes.
+func appendCopyText[T string | []byte](dst []byte, b T, delim byte) []byte {
+	// Most values have no escape, so this loop has no branch.
+	escaped := byte(0)
+	for i := range len(b) {
+		escaped |= alwaysEscaped[b[i]]
+	}
+	if start := len(dst); escaped == 0 {
+		if dst = append(dst, b...); delim < ' ' || bytes.IndexByte(dst[start:], delim) < 0 {
+			return dst
+		}
+		dst = dst[:start]
+	}
+	for _, c := range []byte(b) {
 		switch c {
 		case '\\':
 			dst = append(dst, '\\', '\\')
