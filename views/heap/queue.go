@@ -2,6 +2,7 @@ package heap
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"slices"
 
@@ -15,7 +16,7 @@ import (
 var endless = delta.Position{Epoch: math.MaxUint32, Sequence: math.MaxUint64}
 
 // Enqueue is SetIndex for the next entry of a queue. entry has at most 128 bytes, and value begins with a zero byte, which tells it from a
-// reference. Only Iterator.Queued reads such a value.
+// reference. Only EachQueued reads such a value.
 func (b *Batch) Enqueue(queue delta.RelationID, entry, value []byte) error {
 	if !b.store.opts.UndoInFiles || b.spilled != nil || len(value) < minUndoFileBlockBytes {
 		return b.SetIndex(queue, entry, value)
@@ -26,11 +27,26 @@ func (b *Batch) Enqueue(queue delta.RelationID, entry, value []byte) error {
 	return b.afterWrite(nil)
 }
 
-// Queued is Value for an entry of a queue. Unless the iterator belongs to a Snapshot, the entry must not be removed meanwhile. Errors: Corrupt.
-func (it *Iterator) Queued() ([]byte, error) {
-	value, err := it.base.state.store.resolve(it.value)
-	return value, wrap("read a queue", err)
+// EachQueued visits the values of a queue from an entry on, each of which is valid only during the call. Errors: Corrupt, and those of visit.
+func EachQueued(from Reader, queue delta.RelationID, lower []byte, visit func(value []byte) error) (err error) {
+	// Only a snapshot keeps the files of the entries that are removed meanwhile.
+	if live, ok := from.(interface{ newestState() readState }); ok {
+		held := live.newestState().store.db.NewSnapshot()
+		defer func() { err = errors.Join(err, held.Close()) }()
+	}
+	it := from.IndexScan(queue, lower, nil, false)
+	for err == nil && it.Next() {
+		var value []byte
+		if value, err = it.base.state.store.resolve(it.value); err != nil {
+			err = wrap("read a queue", err)
+		} else {
+			err = visit(value)
+		}
+	}
+	return errors.Join(err, it.Err(), it.Close())
 }
+
+func (b *Batch) newestState() readState { return b.store.newestState() }
 
 // withEnds returns the last Pebble key of each queue, among earlier such keys and later ones. It changes neither list.
 func withEnds(ends, later [][]byte) [][]byte {

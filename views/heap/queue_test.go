@@ -2,6 +2,7 @@ package heap
 
 import (
 	"bytes"
+	"errors"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -38,16 +39,27 @@ func enqueue(t *testing.T, s *Store, from, to byte) {
 // queued returns the keys of a queue, and checks its values.
 func queued(t *testing.T, from Reader, queue delta.RelationID) (keys []byte) {
 	t.Helper()
-	it := from.IndexScan(queue, nil, nil, false)
-	for it.Next() {
-		value, err := it.Queued()
-		if n := it.Key()[0]; err != nil || !bytes.Equal(value, queuedValue(queue, n)) {
-			t.Fatalf("entry %d of queue %d has %d other bytes: %v", n, queue, len(value), err)
+	succeed(t, EachQueued(from, queue, nil, func(value []byte) error {
+		if n := value[2]; !bytes.Equal(value, queuedValue(queue, n)) || len(keys) > 0 && n != keys[len(keys)-1]+1 {
+			t.Errorf("after the entries %v, queue %d has %d other bytes", keys, queue, len(value))
 		}
-		keys = append(keys, it.Key()[0])
-	}
-	succeed(t, it.Err(), it.Close())
+		keys = append(keys, value[2])
+		return nil
+	}))
 	return keys
+}
+
+func TestAScanOutlastsTheRemovalOfItsEntries(t *testing.T) {
+	s := openWith(t, Options{FS: vfs.NewMem(), Dir: "heap", UndoInFiles: true})
+	enqueue(t, s, 0, 5)
+	visited := 0
+	succeed(t, EachQueued(s, 7, nil, func([]byte) error {
+		visited++
+		return errors.Join(s.TrimIndex(7, []byte{6}), s.TrimIndex(8, []byte{6}), s.Flush())
+	}), s.Flush())
+	if visited != 6 || len(undoFilesOf(s)) > 0 {
+		t.Errorf("%d entries were read, and %v remain", visited, undoFilesOf(s))
+	}
 }
 
 func TestAFileOfQueuesLastsAsLongAsItsEntries(t *testing.T) {

@@ -115,26 +115,17 @@ var errStopScan = errors.New("the scan has read enough")
 
 // scanJournal calls fn with each entry of a view's journal, starting at the first entry that has a row whose number is at least ordinal.
 // chunk has the entry's encoded rows, and is valid only during the call. fn may return errStopScan to end the scan.
-func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func(h entryHeader, chunk []byte) error) (err error) {
-	it := from.IndexScan(view, entryKey(ordinal+1), nil, false)
-	for err == nil && it.Next() {
-		err = readEntry(it, view, fn)
+func scanJournal(from heap.Reader, view delta.RelationID, ordinal int64, fn func(h entryHeader, chunk []byte) error) error {
+	err := heap.EachQueued(from, view, entryKey(ordinal+1), func(entry []byte) error {
+		var h entryHeader
+		n, err := binary.Decode(entry, binary.BigEndian, &h)
+		if err != nil {
+			return errs.New(errs.Corrupt, "the journal of materialized view %d: %w", view, err)
+		}
+		return fn(h, entry[n:])
+	})
+	if errors.Is(err, errStopScan) {
+		return nil
 	}
-	if err == errStopScan {
-		err = nil
-	}
-	return errors.Join(err, it.Err(), it.Close())
-}
-
-func readEntry(it *heap.Iterator, view delta.RelationID, fn func(h entryHeader, chunk []byte) error) error {
-	entry, err := it.Queued()
-	if err != nil {
-		return err
-	}
-	var h entryHeader
-	n, err := binary.Decode(entry, binary.BigEndian, &h)
-	if err != nil {
-		return errs.New(errs.Corrupt, "the journal of materialized view %d: %w", view, err)
-	}
-	return fn(h, entry[n:])
+	return err
 }
