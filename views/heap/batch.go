@@ -99,8 +99,8 @@ func (s *Store) newBatch(pos delta.Position) *Batch {
 		stats:         map[delta.RelationID]*batchStats{},
 		undoRelations: map[delta.RelationID][]byte{},
 		buffers:       buffers,
-		pendingUndo:   pendingFrames{frames: buffers.undoFrames},
-		pendingQueued: pendingFrames{frames: buffers.queuedFrames},
+		pendingUndo:   pendingFrames{tag: undoReferenceTag, frames: buffers.undoFrames},
+		pendingQueued: pendingFrames{tag: queueReferenceTag, frames: buffers.queuedFrames},
 	}
 }
 
@@ -308,7 +308,7 @@ func (b *Batch) applyInMemory(floor delta.Position) error {
 	if err := b.writeBlocksToUndoFile(floor); err != nil {
 		return err
 	}
-	if err := b.writeFrames(&b.pendingQueued, queueReferenceTag, &b.buffers.queuedFrames); err != nil {
+	if err := b.writeFrames(&b.pendingQueued, &b.buffers.queuedFrames); err != nil {
 		return err
 	}
 	return b.store.apply(b.b)

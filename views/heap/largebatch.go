@@ -34,7 +34,7 @@ func (b *Batch) spill() error {
 	}
 	// A batch that has spilled writes no file outside Pebble, so the values that were waiting for such a file become ordinary writes.
 	b.pendingBytes = 0
-	if err := errors.Join(b.writeFramesToPebble(&b.pendingUndo, undoReferenceTag), b.writeFramesToPebble(&b.pendingQueued, queueReferenceTag)); err != nil {
+	if err := errors.Join(b.writeFramesToPebble(&b.pendingUndo), b.writeFramesToPebble(&b.pendingQueued)); err != nil {
 		return b.fail(err)
 	}
 	var value []byte

@@ -128,6 +128,8 @@ func (s *Store) undoPath(id undoFileID) string { return s.opts.FS.PathJoin(s.opt
 // pendingFrames are the values that a batch's commit will append to one file outside Pebble. A frame is a checksum of all that follows it, a
 // length in four bytes, and the value.
 type pendingFrames struct {
+	// tag is that of their references.
+	tag    byte
 	frames []byte
 	// keys has the Pebble key of each value, and offsets the start of its frame.
 	keys    [][]byte
@@ -167,15 +169,15 @@ func (b *Batch) putUndo(key, value []byte) error {
 	return b.afterWrite(nil)
 }
 
-// writeFramesToPebble adds the values that were waiting to go into a separate file to the Pebble batch instead. tag says which they are.
-func (b *Batch) writeFramesToPebble(p *pendingFrames, tag byte) (err error) {
+// writeFramesToPebble adds the values that were waiting to go into a separate file to the Pebble batch instead.
+func (b *Batch) writeFramesToPebble(p *pendingFrames) (err error) {
 	for i := 0; i < len(p.keys) && err == nil; i++ {
 		var value []byte
-		if value, err = unpackFrame(tag, p.value(i)); err == nil {
+		if value, err = unpackFrame(p.tag, p.value(i)); err == nil {
 			err = b.b.Set(p.keys[i], value, nil)
 		}
 	}
-	*p = pendingFrames{}
+	*p = pendingFrames{tag: p.tag}
 	return err
 }
 
@@ -194,27 +196,27 @@ func (b *Batch) writeBlocksToUndoFile(floor delta.Position) error {
 		return nil
 	}
 	if first, _ := delta.DecodePosition(p.keys[0][prefixSize:]); !floor.Less(first) {
-		return b.writeFramesToPebble(p, undoReferenceTag)
+		return b.writeFramesToPebble(p)
 	}
-	return b.writeFrames(p, undoReferenceTag, &b.buffers.undoFrames)
+	return b.writeFrames(p, &b.buffers.undoFrames)
 }
 
 // writeFrames appends values to the open file for their tag, and adds a reference to each to the Pebble batch. The values go into Pebble
 // instead if the file cannot be written. Their buffer is left in spare for the next batch, unless it has grown large.
-func (b *Batch) writeFrames(p *pendingFrames, tag byte, spare *[]byte) error {
+func (b *Batch) writeFrames(p *pendingFrames, spare *[]byte) error {
 	if len(p.keys) == 0 {
 		return nil
 	}
-	id, extent, ok := b.store.appendFrames(p, tag, b.pos)
+	id, extent, ok := b.store.appendFrames(p, b.pos)
 	if !ok {
-		return b.writeFramesToPebble(p, tag)
+		return b.writeFramesToPebble(p)
 	}
 	err := b.b.Set(id.key(), extent.encode(), nil)
 	for i := 0; i < len(p.keys) && err == nil; i++ {
 		// The batch's frames have just been appended, so they are the last bytes of the file.
 		offset := extent.Size - int64(len(p.frames)-p.offsets[i])
 		var reference []byte
-		if reference, err = binary.Append(nil, binary.BigEndian, undoReference{tag, id, offset}); err == nil {
+		if reference, err = binary.Append(nil, binary.BigEndian, undoReference{p.tag, id, offset}); err == nil {
 			err = b.b.Set(p.keys[i], reference, nil)
 		}
 	}
@@ -226,11 +228,11 @@ func (b *Batch) writeFrames(p *pendingFrames, tag byte, spare *[]byte) error {
 }
 
 // appendFrames appends frames to the open file for their tag, which it creates if necessary. ok is false if the file cannot be written.
-func (s *Store) appendFrames(p *pendingFrames, tag byte, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
+func (s *Store) appendFrames(p *pendingFrames, at delta.Position) (_ undoFileID, _ undoExtent, ok bool) {
 	files := &s.undoFiles.mu
 	files.Lock()
 	defer files.Unlock()
-	f, isUndo := &files.queues, tag == undoReferenceTag
+	f, isUndo := &files.queues, p.tag == undoReferenceTag
 	if isUndo {
 		f = &files.undo
 	}
@@ -243,7 +245,7 @@ func (s *Store) appendFrames(p *pendingFrames, tag byte, at delta.Position) (_ u
 		*f, files.extents[id] = openFile{id: id, file: file, appender: appender.New(s.opts.FS, s.undoPath(id))}, undoExtent{}
 	}
 	extent := files.extents[f.id]
-	// A failed write may have left some of its bytes, so the file takes no more frames.
+	// The end of a file is undefined after a write fails, so such a file takes no further frames.
 	if !f.hasFailed {
 		// Subscribers soon read undo records, but only a replay reads a queue.
 		w := f.appender.Begin(f.file, extent.Size, isUndo)
