@@ -96,7 +96,7 @@ func isSpelledBy(t row.Type, float, exact row.Value) bool {
 	if math.IsNaN(float.Float()) || float.IsInf() != 0 {
 		return true
 	}
-	digits := len(strings.Trim(strings.NewReplacer("-", "", ".", "").Replace(string(exact.AppendNumeric(nil))), "0"))
+	digits := len(strings.Trim(strings.Replace(string(exact.AppendNumeric(nil)), ".", "", 1), "-0"))
 	return slices.ContainsFunc([]string{float.Text(t), strconv.FormatFloat(float.Float(), 'e', max(digits-1, 0), 64)}, func(spelled string) bool {
 		n, err := row.NumericFromString(spelled)
 		return err == nil && row.Compare(n, exact) == 0
