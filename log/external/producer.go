@@ -50,7 +50,7 @@ func (p *producer) begin(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		// Kafka may answer so while the last holder is ending a transaction.
+		// This code names no cause, and the request is safe to repeat.
 		if resp.ErrorCode == kerr.UnknownServerError.Code && attempts < unexplainedAttempts {
 			attempts++
 			return kerr.ConcurrentTransactions
